@@ -5,6 +5,7 @@ mod admin;
 pub(crate) mod builds;
 pub(super) mod cleanup;
 mod digests;
+pub(crate) mod emulation;
 pub(crate) mod logins;
 mod pins;
 pub(crate) mod rate_limit;
@@ -27,6 +28,7 @@ use self::transfer::{Counter, Receiver, Source};
 use crate::event_loop::progress::Progress;
 use muster_docker::dynamic::Engine;
 use muster_logic::host::operation::Failure;
+use muster_logic::placement::spare_images::is_built_image;
 use muster_model::{
     HostId, ImageVersion, PullPolicy, RegistryLogin, normal_reference, platform_fits,
 };
@@ -261,7 +263,12 @@ async fn obtain(
         ))),
         PullPolicy::Always | PullPolicy::Missing => {
             let pulled = engine.pull(reference, login).await;
-            pulled.map_err(Failure::from)
+            pulled.map_err(|error| match is_built_image(reference) {
+                true => Failure::from(format!(
+                    "the built image `{reference}` is gone; `muster up` builds it again"
+                )),
+                false => Failure::from(error),
+            })
         }
     };
     match (pulled, local) {

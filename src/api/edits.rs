@@ -1,10 +1,11 @@
 //! Changes to the revision of a running app that the command line and the dashboard share. Pure.
 
+pub mod one_off;
 mod up;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::up::{ApplyOptions, OnExit, Recreate, dependency_closure};
+pub use self::up::{ApplyOptions, OnExit, Recreate, dependency_closure, keep_services};
 use super::{ApiError, AppDetail, one_of};
 use muster_model::limits::{Limit, REPLICAS_MAX};
 use muster_model::{

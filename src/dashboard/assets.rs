@@ -32,6 +32,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files![
     "parts/git.js",
     "parts/graphs.js",
     "parts/move.js",
+    "parts/output.js",
     "parts/plan.js",
     "parts/replicas.js",
     "parts/repository.js",

@@ -27,6 +27,7 @@ pub mod gang;
 mod global;
 mod limits;
 mod moves;
+mod never_ready;
 mod one_time_init;
 mod place;
 mod pods;
@@ -162,6 +163,7 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         seen: _,
         rollouts,
         undone,
+        never_ready,
         scalings,
         sizes,
         runs,
@@ -191,6 +193,7 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         && *takeovers == b.takeovers
         && *rollouts == b.rollouts
         && *undone == b.undone
+        && *never_ready == b.never_ready
         && same_scalings
         && same_sizes
         && *runs == b.runs
@@ -465,6 +468,8 @@ impl<'a> Planner<'a> {
         assignments.extend(companions);
         assignments.sort_by(|a, b| (&a.replica, a.generation).cmp(&(&b.replica, b.generation)));
         prune_cancelled(&mut self.abandoned, &assignments);
+        let never_ready =
+            self.previous.map(|it| never_ready::services(self.view, it, &assignments));
         Plan {
             app: self.app.clone(),
             number: highest.saturating_add(1),
@@ -480,6 +485,7 @@ impl<'a> Planner<'a> {
             seen,
             rollouts: self.rollouts,
             undone,
+            never_ready: never_ready.unwrap_or_default(),
             scalings,
             sizes,
             runs: self.runs,

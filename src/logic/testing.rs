@@ -312,6 +312,7 @@ pub(crate) fn ready(
         request: 0,
         own_data: false,
         past: Past::default(),
+        pull: None,
         ipv6: BTreeMap::new(),
     }
 }

@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use super::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Deployment, Intent, LocalData, Placement, ReplicaId, Replicas, Revision,
-    SealedRevision, ServiceName,
+    SealedRevision, ServiceName, folder_of_key,
 };
 pub use muster_reconcile::aside;
 
@@ -37,6 +37,19 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
             running_revisions(view, app).max_by_key(|revision| (revision.sequence, revision.id()))
         }
         Intent::RemoveWithVolumes => None,
+    }
+}
+
+/// Returns the folder, such as `./data`, that a volume of an app stands in for. If no revision describes the volume any
+/// more, its name decides.
+pub fn folder_of_volume(view: &ClusterView<'_>, app: &AppName, name: &str) -> Option<String> {
+    let key = name.strip_prefix(app.as_str())?.strip_prefix('_')?;
+    let by_name = folder_of_key(key)?;
+    let kept = view.state.winner(app).and_then(|winner| winner.folder_of_volume(name));
+    let declaring = running_revisions(view, app).filter(|it| it.volumes.contains_key(key));
+    match declaring.max_by_key(|revision| revision.sequence) {
+        Some(revision) => revision.folder_of_volume(key),
+        None => Some(kept.unwrap_or(by_name)),
     }
 }
 

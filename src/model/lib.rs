@@ -88,6 +88,7 @@ pub use self::network::subnets::*;
 pub use self::volumes::backup_rules::*;
 pub use self::volumes::backups::*;
 pub use self::volumes::data::*;
+pub use self::volumes::folder_volumes::*;
 pub use self::volumes::local_data::*;
 pub use self::volumes::local_volume::LocalVolume;
 pub use self::volumes::managed::*;

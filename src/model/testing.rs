@@ -19,6 +19,8 @@ pub fn facts(n: usize) -> HostFacts {
         capacity: Capacity { cpu_millis: 4000, memory: 8 << 30 },
         platform: "linux/amd64".to_owned(),
         engine_version: "20.10.24".to_owned(),
+        // These hosts have no images. Tests of pulls enable it.
+        pulls_first: false,
         ..HostFacts::new(format!("name{n}"), address, subnet)
     }
 }
@@ -74,6 +76,7 @@ pub fn running(assignment: &Assignment) -> Container {
         files: None,
         state: ContainerState::Running,
         health: Health::None,
+        check: None,
         addresses: BTreeMap::new(),
         image: String::new(),
         started: 0,

@@ -1,7 +1,7 @@
 //! File metadata in the terms of Unix. Each system fills it in with [`Stat::of`].
 
 /// The metadata that a local file brings to a Linux host.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stat {
     /// Permissions, including set-user-id, set-group-id and sticky bit.
     pub mode: u32,
@@ -11,6 +11,8 @@ pub struct Stat {
     pub gid: u32,
     /// Time of the last change in seconds since 1970; 0 for earlier times.
     pub mtime: u64,
+    /// The same for its content, owner or permissions; 0 if unknown.
+    pub ctime: u64,
     /// Size on disk in bytes, which excludes holes.
     pub allocated: u64,
     /// Id of the file system.

@@ -25,6 +25,7 @@ impl Stat {
             uid: found.uid(),
             gid: found.gid(),
             mtime: u64::try_from(found.mtime()).unwrap_or_default(),
+            ctime: u64::try_from(found.ctime()).unwrap_or_default(),
             allocated: found.blocks() * 512,
             device: found.dev(),
             inode: found.ino(),

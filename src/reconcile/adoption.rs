@@ -117,7 +117,7 @@ fn is_up(status: &ReplicaStatus, now: WallSeconds) -> bool {
 /// Returns why a replica is not expected to become ready.
 fn failure(status: &ReplicaStatus) -> Option<String> {
     let has_ended = status.phase == Phase::Failed && status.exit_code.is_some();
-    let is_unhealthy = status.health == Health::Unhealthy;
+    let is_unhealthy = status.health == Health::Unhealthy && !status.past.in_start_period;
     let fails =
         !status.ready && status.failures >= FAILURES_MAX && status.phase != Phase::Completed;
     let message = if is_unhealthy { "is not healthy" } else { "does not start" };
@@ -171,6 +171,7 @@ mod tests {
             request: 0,
             own_data: false,
             past: Default::default(),
+            pull: None,
             ipv6: BTreeMap::new(),
         }
     }

@@ -42,7 +42,7 @@ pub enum Reason {
     AppDown,
     /// It is the start of a move from a host that was then removed.
     Incomplete,
-    /// It is an anonymous volume, and its replica has left the host.
+    /// It is an anonymous volume, and its replica was removed or has left the host.
     ReplicaLeft,
     /// It is a snapshot from before an update.
     Snapshot,

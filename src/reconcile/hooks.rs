@@ -74,6 +74,9 @@ impl HostMachine {
             instance.held = held.filter(|_| !by_hand);
             instance.request = recalled.request;
             instance.was_ready |= ran && recalled.ready;
+            instance.has_passed |= instance.was_ready;
+            instance.was_stable |= !recalled.past.never_ready;
+            instance.has_served |= instance.was_stable;
         }
     }
 

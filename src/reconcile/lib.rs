@@ -21,7 +21,10 @@ mod names;
 mod networks;
 pub mod operation;
 mod pod;
+mod ports;
 mod predecessors;
+mod pulls;
+mod readiness;
 mod reload;
 mod resize;
 mod status;
@@ -33,10 +36,12 @@ use std::time::Duration;
 
 use self::backoff::{STABLE_PERIOD, backoff};
 use self::exit_reasons::ExitStreak;
-use self::health::{HealthMachine, Probe, ProbeId, ProbeResult, ProbeTarget, Verdict};
+use self::health::{HealthMachine, Probe, ProbeId, ProbeResult};
 use self::hooks::{InitAction, POST_START_EXIT_CODE, needs_post_start};
 pub use self::names::usual_name;
 use self::operation::{Failure, Observation, Operation, OperationId, RunReplica};
+pub use self::pulls::NextImages;
+use self::pulls::{Pull, PullKey};
 use self::reload::ReloadFailure;
 use self::resize::ResizeFailure;
 pub use self::volumes::RemovalOrder;
@@ -44,7 +49,7 @@ use self::volumes::VolumeRemovals;
 pub use crate::deprecated::host::*;
 use muster_model::{
     AppName, Assignment, Capacity, Container, ContainerRequest, ContainerState, Deployment,
-    Generation, Health, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
+    Generation, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
     RestartPolicy, Rng, ServiceName, Size, Step, WallSeconds,
 };
 
@@ -82,6 +87,10 @@ pub struct Desired<'a> {
     pub capacity: Capacity,
     /// TCP ports on which it has to listen before it receives traffic, unless its container has a health check.
     pub ports: BTreeSet<u16>,
+    /// TCP ports on which the replicas that it replaces accepted connections.
+    pub served_ports: BTreeSet<u16>,
+    /// The images to fetch before it is replaced.
+    pub next: Option<NextImages<'a>>,
     /// It kept running during a partition, and the next plan decides whether it stays. Until then, it is neither
     /// stopped nor started.
     pub undecided: bool,
@@ -157,6 +166,14 @@ struct Instance {
     next_try: Moment,
     /// Since when its container has been running.
     running_since: Option<Moment>,
+    /// Since when it has been ready.
+    ready_since: Option<Moment>,
+    /// Whether its process has passed all checks once, which ends its start period.
+    has_passed: bool,
+    /// Whether it has been ready, and has not crashed right after that.
+    has_served: bool,
+    /// Whether it has ever stayed ready for [`STABLE_PERIOD`].
+    was_stable: bool,
     /// Whether the last exit of its container was counted as a failure.
     end_counted: bool,
     /// Whether its container was ever seen running or exited.
@@ -206,6 +223,8 @@ enum Target {
     Signal(String),
     /// Renames a container.
     Name(String),
+    /// Fetches the images of a successor.
+    Images(PullKey),
 }
 
 impl Target {
@@ -252,6 +271,8 @@ pub struct HostMachine {
     not_resized: BTreeMap<String, ResizeFailure>,
     /// Containers that do not have the files of their spec yet.
     not_reloaded: BTreeMap<String, ReloadFailure>,
+    /// Images of successors.
+    pulls: BTreeMap<PullKey, Pull>,
     phases: BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
     /// The last reported status of replicas before this agent started, until they are observed.
     recalled: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
@@ -284,6 +305,7 @@ impl HostMachine {
             volume_removals: VolumeRemovals::default(),
             not_resized: BTreeMap::new(),
             not_reloaded: BTreeMap::new(),
+            pulls: BTreeMap::new(),
             phases: BTreeMap::new(),
             recalled: BTreeMap::new(),
             now: Moment(0),
@@ -348,6 +370,7 @@ impl HostMachine {
             | Target::Replica(..)
             | Target::Limits(_)
             | Target::Files(_)
+            | Target::Images(_)
             | Target::Signal(_) => true,
         });
         self.stopped_by_us.retain(|id, _| ids.contains(id));
@@ -389,6 +412,10 @@ impl HostMachine {
             }
             Target::Files(container) => {
                 self.handle_reloaded(&container, result);
+                return;
+            }
+            Target::Images(key) => {
+                self.handle_pulled(now, &key, result);
                 return;
             }
             Target::Volume(name) => {
@@ -461,6 +488,7 @@ impl HostMachine {
         for item in decided.filter(|item| runs(&item.assignment.replica.app)) {
             self.advance(now, item, &wanted, prepare, &mut operations);
         }
+        self.pull_next_images(now, desired, &mut operations);
         self.sync_checks(now, desired);
         self.remove_anonymous_volumes(now, desired, known, &mut operations);
         self.remove_app_volumes(known, &mut operations);
@@ -528,31 +556,20 @@ impl HostMachine {
             ContainerState::Running if needs_post_start(desired, instance) => {
                 self.run_post_start(now, desired, &container, out);
             }
-            ContainerState::Running => {
-                let since = *instance.running_since.get_or_insert(now);
-                // A replica that is unhealthy or was never healthy does not count as stable, however long it runs.
-                let is_healthy = matches!(container.health, Health::None | Health::Healthy)
-                    && matches!(self.health.live(&container.id), None | Some(Verdict::Passing));
-                if now.since(since) < STABLE_PERIOD {
-                    self.wake_at(since + STABLE_PERIOD);
-                } else {
-                    // An earlier operation would have stopped it by now.
-                    self.stopped_by_us.remove(&container.id);
-                    if is_healthy {
-                        instance.record_stable();
-                    }
-                }
-                self.restart_unhealthy(now, desired, &container, out);
-            }
+            ContainerState::Running => self.supervise(now, desired, &container, out),
             ContainerState::Exited { code, .. } => {
                 let code = if instance.post_start_failed { POST_START_EXIT_CODE } else { *code };
                 let restarts = instance.restarts;
                 instance.last_exit = Some(code);
                 if !instance.end_counted {
                     instance.end_counted = true;
-                    instance.running_since = None;
+                    let uptime = instance.running_since.map(|since| now.since(since));
+                    instance.end_process();
+                    instance.has_served = instance.was_stable;
                     instance.failures += 1;
-                    instance.next_try = now + backoff(instance.failures, &mut self.rng);
+                    // As in Docker, a process that has run for a while is restarted at once.
+                    let streak = if uptime >= Some(STABLE_PERIOD) { 1 } else { instance.failures };
+                    instance.next_try = now + backoff(streak, &mut self.rng);
                     let limit = desired.deployment.container.resources.memory_limit;
                     let why = exit_reasons::exit_reason(&container.state, limit);
                     let why = instance.reason.clone().or(why).unwrap_or_default();
@@ -677,30 +694,6 @@ impl HostMachine {
         true
     }
 
-    fn restart_unhealthy(
-        &mut self,
-        now: Moment,
-        desired: &Desired<'_>,
-        container: &Container,
-        out: &mut Vec<(OperationId, Operation)>,
-    ) {
-        let is_alive = self.health.live(&container.id) != Some(Verdict::Failing);
-        if container.health != Health::Unhealthy && is_alive
-            || desired.deployment.restart == RestartPolicy::Never
-        {
-            return;
-        }
-        if self.in_backoff(now, desired) {
-            return;
-        }
-        let instance = self.instances.entry(key(desired.assignment)).or_default();
-        instance.restarts += 1;
-        instance.failures += 1;
-        instance.running_since = None;
-        instance.next_try = now + backoff(instance.failures, &mut self.rng);
-        self.begin(Target::of(desired), true, restart(container), out);
-    }
-
     /// Removes containers of known apps that no plan assigns to this host.
     fn remove_orphans(
         &mut self,
@@ -734,7 +727,7 @@ impl HostMachine {
             {
                 continue;
             }
-            if !self.may_stop(now, &container, app) {
+            if !self.may_stop(now, &container, app, wanted) {
                 continue;
             }
             if self.busy.len() >= OTHER_OPERATIONS_MAX {
@@ -746,7 +739,14 @@ impl HostMachine {
     }
 
     /// Returns true if a container can be stopped because no host sends traffic to it any more.
-    fn may_stop(&mut self, now: Moment, container: &Container, app: &KnownApp) -> bool {
+    fn may_stop(
+        &mut self,
+        now: Moment,
+        container: &Container,
+        app: &KnownApp,
+        wanted: &DesiredSet<'_>,
+    ) -> bool {
+        let is_downtime = self.is_awaited_by_successor(container, wanted);
         let serves = container.state == ContainerState::Running && app.intent == Intent::Run;
         let leaving = self.leaving.entry(container.id.clone()).or_insert_with(|| PendingStop {
             since: now,
@@ -760,7 +760,7 @@ impl HostMachine {
         }
         let spec = (container.replica.service.clone(), container.spec_hash.clone());
         let grace = app.drains.get(&spec).copied().unwrap_or_default();
-        let grace = grace.max(app.drain_min).max(GRACE_PERIOD);
+        let grace = if is_downtime { grace } else { grace.max(app.drain_min).max(GRACE_PERIOD) };
         let until = leaving.gone.map(|gone| gone + grace);
         if !serves || until.is_some_and(|until| until <= now) {
             return true;
@@ -768,33 +768,6 @@ impl HostMachine {
         // Repeat the request to hosts that have not responded.
         self.wake_at(until.unwrap_or(limit.min(now + ACK_RETRY_INTERVAL)));
         false
-    }
-
-    /// Sets up the health checks of running containers.
-    fn sync_checks(&mut self, now: Moment, desired: &[Desired<'_>]) {
-        let mut all = Vec::new();
-        let is_asked =
-            |item: &&Desired<'_>| !item.deployment.checks.is_empty() || !item.ports.is_empty();
-        let none = BTreeSet::new();
-        for item in desired.iter().filter(is_asked) {
-            let instance_key = key(item.assignment);
-            let Some(container) = self.container(item.assignment) else { continue };
-            let ports = if container.health == Health::None { &item.ports } else { &none };
-            let instance = self.instances.get(&instance_key).cloned().unwrap_or_default();
-            let runs =
-                container.state == ContainerState::Running && !needs_post_start(item, &instance);
-            if runs && !self.is_busy(&Target::Replica(instance_key.0, instance_key.1)) {
-                all.push(ProbeTarget {
-                    container: container.id.clone(),
-                    start: instance.restarts,
-                    checks: &item.deployment.checks,
-                    ports,
-                    address: self.probe_address(item, container, desired),
-                    was_ready: instance.was_ready,
-                });
-            }
-        }
-        self.health.follow(now, &all);
     }
 
     fn has_containers(&self, app: &AppName) -> bool {
@@ -876,6 +849,7 @@ impl HostMachine {
             instance.post_start_done = false;
             instance.post_start_failed = false;
             instance.was_ready = false;
+            instance.end_process();
             if starts {
                 instance.step_counted = None;
             }

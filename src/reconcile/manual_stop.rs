@@ -59,6 +59,7 @@ impl HostMachine {
             Operation::Signal { .. }
             | Operation::Reload { .. }
             | Operation::Run(_)
+            | Operation::Pull { .. }
             | Operation::Start { .. }
             | Operation::Pause { .. }
             | Operation::Rename { .. }

@@ -21,6 +21,11 @@ pub struct OperationId(pub u64);
 pub enum Operation {
     /// Create networks and volumes, fetch the image, and create and start the container.
     Run(Box<RunReplica>),
+    /// Fetch images, and check that this host can run them.
+    Pull {
+        /// The containers that will use them.
+        containers: Vec<ContainerSpec>,
+    },
     /// Start an existing container that is not running.
     Start {
         /// The container's id in the engine.

@@ -1,9 +1,20 @@
 //! Keeps a new container from overlapping with the one that it replaces. They would share volumes and ports.
 
 use super::{Desired, DesiredSet, HostMachine, is_desired};
-use muster_model::{Generation, ReplicaId, Replicas};
+use muster_model::{Container, Generation, ReplicaId, Replicas};
 
 impl HostMachine {
+    /// Returns true if the only replica of a service waits for this container to be removed. Until then, the service is
+    /// down.
+    pub(super) fn is_awaited_by_successor(&self, old: &Container, wanted: &DesiredSet<'_>) -> bool {
+        wanted.values().any(|item| {
+            item.assignment.replica == old.replica
+                && item.deployment.replicas == Replicas::Count(1)
+                && !item.undecided
+                && self.container(item.assignment).is_none()
+        })
+    }
+
     /// Returns true if a container has to be removed before a replica can start: an obsolete generation, or the same
     /// global service under its previous index. This includes containers that only a rival plan still lists.
     pub(super) fn has_predecessor(&self, desired: &Desired<'_>, wanted: &DesiredSet<'_>) -> bool {

@@ -11,8 +11,8 @@ use muster_model::{
 };
 
 use self::history::{container_history, is_stopped_manually, last_start_time};
-use super::health::Verdict;
 use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
+use super::readiness::check_cannot_run;
 use super::{Desired, HostMachine, Instance, Target, exit_reasons, key, may_rerun, should_restart};
 
 impl HostMachine {
@@ -136,7 +136,7 @@ impl HostMachine {
             && instance.draining_since.is_none()
             && matches!(health, Health::None | Health::Healthy);
         let answers = container.as_ref().filter(|_| runs && !ready);
-        let answers = answers.and_then(|container| self.health.reason(&container.id));
+        let answers = answers.and_then(|container| self.unready_reason(container));
         let addresses = container.as_ref().map(|container| addresses(container, &desired.networks));
         let waits = match phase {
             Phase::Backoff => true,
@@ -202,38 +202,35 @@ impl HostMachine {
             held,
             request: instance.request,
             own_data: container.is_some() && self.has_anonymous_volumes(&key.0),
-            past: {
-                let past = container.as_ref().map(|own| container_history(own, &instance, by_hand));
-                let has_check = desired.deployment.checks.ready.is_some()
-                    || container.as_ref().is_none_or(|own| own.health != Health::None);
-                let awaits_ports = health == Health::Starting && !has_check;
-                Past { awaits_ports, ..past.unwrap_or_default() }
+            past: Past {
+                never_ready: !instance.has_served && (!ready || instance.streak.is_some()),
+                ..container.as_ref().map_or_else(Past::default, |own| {
+                    let past = container_history(own, &instance, by_hand);
+                    if runs { self.with_checks(past, desired, own, &instance) } else { past }
+                })
             },
+            pull: self.pull_status(desired),
         }
     }
 
-    /// Combines the container's own health check with those of the agent; the worse result counts. Without a readiness
-    /// check, a replica is ready once it listens.
-    pub(super) fn health_of(
+    /// Adds what the checks of a running container have found.
+    fn with_checks(
         &self,
+        past: Past,
         desired: &Desired<'_>,
-        container: &Container,
+        own: &Container,
         instance: &Instance,
-    ) -> Health {
-        if self.health.live(&container.id) == Some(Verdict::Failing) {
-            return Health::Unhealthy;
-        }
-        if desired.deployment.checks.ready.is_none() {
-            let is_awaited = container.health == Health::None && !desired.ports.is_empty();
-            let listens = || self.health.listens(&container.id).unwrap_or(instance.was_ready);
-            return if is_awaited && !listens() { Health::Starting } else { container.health };
-        }
-        // Until the first probe, the status from before the restart applies.
-        let first = if instance.was_ready { Verdict::Passing } else { Verdict::Open };
-        match (self.health.ready(&container.id).unwrap_or(first), container.health) {
-            (Verdict::Failing, _) | (_, Health::Unhealthy) => Health::Unhealthy,
-            (Verdict::Open, _) | (_, Health::Starting) => Health::Starting,
-            (Verdict::Passing, Health::None | Health::Healthy) => Health::Healthy,
+    ) -> Past {
+        let health = self.health_of(desired, own, instance);
+        let has_check = desired.deployment.checks.ready.is_some() || own.health != Health::None;
+        Past {
+            awaits_ports: health == Health::Starting && !has_check,
+            open_ports: self.health.open_ports(&own.id),
+            closed_ports: self.health.waived_ports(&own.id),
+            in_start_period: health == Health::Unhealthy
+                && self.in_start_period(desired, own, instance),
+            check_cannot_run: check_cannot_run(own),
+            ..past
         }
     }
 }
@@ -333,13 +330,11 @@ fn reason(
 ) -> Option<String> {
     let exit_reason =
         container.and_then(|container| exit_reasons::exit_reason(&container.state, limit));
-    let unhealthy = container.is_some_and(|container| container.health == Health::Unhealthy);
     let failed = instance.reason.as_ref();
     // Events after the last exit are more informative.
     let is_latest = |reason: &String| failed.is_none_or(|failed| reason.ends_with(failed));
     let crash_loop = instance.crash_loop().filter(is_latest);
     match phase {
-        Phase::Running if unhealthy => Some("its health check is failing".to_owned()),
         // It is running now, but users should know about the crash loop.
         Phase::Running => exit_reason.or(crash_loop),
         Phase::Completed => None,
@@ -391,5 +386,6 @@ fn unplanned_status(
         request: 0,
         own_data: false,
         past: container_history(container, &Instance::default(), false),
+        pull: None,
     }
 }

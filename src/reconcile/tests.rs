@@ -6,14 +6,16 @@ mod hooks;
 mod manual_stop;
 mod names;
 mod pod;
+mod pulls;
+mod readiness;
 mod reload;
 mod resize;
 
 use super::*;
 use muster_model::testing::{app, deployment, host};
 use muster_model::{
-    Capacity, ContainerSpec, FileSpec, Limits, Phase, PreStopHooks, ReplicaStatus, RevisionId,
-    ServiceName, Size, WallSeconds,
+    Capacity, ContainerSpec, FileSpec, Health, Limits, Phase, PreStopHooks, ReplicaStatus,
+    RevisionId, ServiceName, Size, WallSeconds,
 };
 
 fn replica(index: u32) -> ReplicaId {
@@ -34,6 +36,7 @@ fn assignment(index: u32, generation: u64) -> Assignment {
         follows: BTreeMap::new(),
         failed: false,
         reload: None,
+        pulls: None,
     }
 }
 
@@ -61,6 +64,8 @@ struct Harness {
     size: Size,
     /// Ports on which they have to listen.
     ports: BTreeSet<u16>,
+    /// Ports on which their predecessors listened.
+    served_ports: BTreeSet<u16>,
     /// Whether they are stopped or paused on request.
     hold: Option<Hold>,
     /// Request to all containers.
@@ -80,6 +85,7 @@ impl Harness {
             known: BTreeMap::new(),
             size: Size::default(),
             ports: BTreeSet::new(),
+            served_ports: BTreeSet::new(),
             hold: None,
             request: None,
             is_due: true,
@@ -89,6 +95,12 @@ impl Harness {
     }
 
     /// Creates a host that should run one replica with this restart policy.
+    /// Lets a container pass its check, and then fail it.
+    fn fall_ill(&mut self, container: Container) -> Vec<(OperationId, Operation)> {
+        self.observe(&[Container { health: Health::Healthy, ..container.clone() }]);
+        self.observe(&[Container { health: Health::Unhealthy, ..container }])
+    }
+
     fn with_policy(policy: RestartPolicy) -> Self {
         let mut bench = Self::new(&[assignment(1, 1)]);
         bench.deployment.restart = policy;
@@ -117,6 +129,11 @@ impl Harness {
             size: self.size,
             capacity: Capacity { cpu_millis: 4_000, memory: 8 << 30 },
             ports: self.ports.clone(),
+            served_ports: self.served_ports.clone(),
+            next: assignment.pulls.as_ref().map(|revision| NextImages {
+                revision,
+                containers: vec![&self.deployment.container],
+            }),
             undecided: self.undecided == Some(assignment.generation),
             hold: self.hold,
             request: self.request.as_ref().map(|request| Due { request, is_due: self.is_due }),
@@ -191,6 +208,7 @@ fn describe(operations: &[(OperationId, Operation)]) -> Vec<String> {
             let step = run.step.map(|step| format!(" step {step}")).unwrap_or_default();
             format!("run {}.{}{step}", run.replica.index, run.generation)
         }
+        Operation::Pull { containers } => format!("pull {}", containers[0].image),
         Operation::Start { container, secrets: _ } => format!("start {container}"),
         Operation::Greet { container, hooks } => format!("greet {container} {}", hooks.len()),
         Operation::Restart { container, farewell, timeout: _ } => {
@@ -304,6 +322,7 @@ fn older_generation_is_refused_after_a_newer_one_is_gone() {
 #[test]
 fn newer_generation_waits_for_removal_of_the_older_one() {
     let mut bench = Harness::new(&[assignment(1, 2)]);
+    bench.deployment.replicas = muster_model::Replicas::Count(2);
     let old = container(1, 1, RUNNING);
     assert_eq!(describe(&bench.observe(&[old])), NOTHING, "its traffic ends first");
     bench.wait(700);
@@ -311,6 +330,15 @@ fn newer_generation_waits_for_removal_of_the_older_one() {
     assert_eq!(describe(&remove), ["remove c1.1"]);
     bench.wait(100);
     assert_eq!(describe(&bench.observe(&[])), ["run 1.2"]);
+}
+
+#[test]
+fn only_replica_stops_as_soon_as_no_host_routes_to_it() {
+    let mut bench = Harness::new(&[assignment(1, 2)]);
+    bench.known.get_mut(&app()).unwrap().plan = 7;
+    assert_eq!(describe(&bench.observe(&[container(1, 1, RUNNING)])), NOTHING);
+    bench.known.get_mut(&app()).unwrap().applied = 7;
+    assert_eq!(describe(&bench.step()), ["remove c1.1"]);
 }
 
 #[test]
@@ -430,10 +458,9 @@ fn permanent_failure_survives_agent_restart() {
 #[test]
 fn unhealthy_container_is_restarted() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let sick = Container { health: Health::Unhealthy, ..container(1, 1, RUNNING) };
-    assert_eq!(describe(&bench.observe(std::slice::from_ref(&sick))), ["restart c1.1"]);
+    assert_eq!(describe(&bench.fall_ill(container(1, 1, RUNNING))), ["restart c1.1"]);
     let mut bench = Harness::with_policy(RestartPolicy::Never);
-    assert_eq!(describe(&bench.observe(&[sick])), NOTHING);
+    assert_eq!(describe(&bench.fall_ill(container(1, 1, RUNNING))), NOTHING);
     assert!(!bench.status().ready);
 }
 
@@ -540,6 +567,15 @@ fn anonymous_volumes_live_as_long_as_their_replica() {
     bench.want(&[]);
     assert_eq!(describe(&bench.step()), NOTHING, "its container is still here");
     bench.machine.handle_observed(seen(Vec::new()));
+    assert_eq!(describe(&bench.step()), ["set own aside: ReplicaLeft"]);
+}
+
+#[test]
+fn down_without_volumes_sets_anonymous_ones_aside() {
+    let mut bench = Harness::new(&[]);
+    bench.known.insert(app(), KnownApp { intent: Intent::Remove, ..KnownApp::default() });
+    let own_volumes = vec![("own".to_owned(), replica(1))];
+    bench.machine.handle_observed(Observation { own_volumes, ..Observation::default() });
     assert_eq!(describe(&bench.step()), ["set own aside: ReplicaLeft"]);
 }
 
@@ -707,31 +743,6 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
     bench.step();
     bench.observe(&[container(1, 1, EXITED)]);
     assert_eq!(bench.status().reason.as_deref(), Some("exited with code 1"));
-}
-
-#[test]
-fn row_31_never_healthy_container_restarts_with_backoff() {
-    let mut bench = Harness::new(&[assignment(1, 1)]);
-    let with = |health| Container { health, ..container(1, 1, RUNNING) };
-    let mut pauses = Vec::new();
-    for _ in 0..13 {
-        // Docker takes longer to report it as unhealthy than a stable run takes.
-        assert_eq!(describe(&bench.observe(&[with(Health::Starting)])), NOTHING);
-        bench.wait(30_000);
-        assert_eq!(describe(&bench.step()), NOTHING);
-        let unhealthy_since = bench.now;
-        let mut restart = bench.observe(&[with(Health::Unhealthy)]);
-        while restart.is_empty() {
-            bench.now = bench.machine.next_deadline().expect("it waits");
-            restart = bench.step();
-        }
-        assert_eq!(describe(&restart), ["restart c1.1"]);
-        pauses.push(bench.now.since(unhealthy_since).as_secs());
-        bench.observe(&[with(Health::Starting)]);
-        bench.finish(restart[0].0, Ok(()));
-    }
-    assert_eq!(bench.status().failures, 13, "{pauses:?}");
-    assert!(pauses[0] == 0 && pauses[12] >= 30, "at most once a minute in the end: {pauses:?}");
 }
 
 #[test]

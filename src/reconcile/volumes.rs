@@ -69,7 +69,7 @@ impl HostMachine {
         self.seen.own_volumes.iter().any(|(_, own)| own == replica)
     }
 
-    /// Removes the anonymous volumes of replicas that have left this host. Only `rm` and `down` delete their data.
+    /// Removes the anonymous volumes of replicas that have left this host. Only `down -v` deletes their data.
     pub(super) fn remove_anonymous_volumes(
         &mut self,
         now: Moment,
@@ -93,11 +93,11 @@ impl HostMachine {
                 || desired.iter().any(|one| one.assignment.replica == *replica);
             let has_left = !wanted.contains(replica) && !existing.contains(replica);
             (has_left && (is_asked || !known.managed_volumes.contains(name)))
-                .then(|| (name.clone(), is_asked))
+                .then(|| (name.clone(), known.intent == Intent::RemoveWithVolumes))
         });
-        for (name, is_asked) in left.collect::<Vec<_>>() {
+        for (name, is_deleted) in left.collect::<Vec<_>>() {
             let target = format!("v/{name}");
-            let operation = match is_asked {
+            let operation = match is_deleted {
                 true => Operation::RemoveVolume { name },
                 false => Operation::SetVolumeAside { name, reason: Reason::ReplicaLeft },
             };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::scope::{Scope, millis};
 use super::service::{is_global, is_job, replica_count};
+use super::verdict::Verdict;
 use super::{container, networks, placement, pods, templates};
 use crate::container::hooks;
 use crate::extensions::{
@@ -178,14 +179,31 @@ fn restart(scope: &mut Scope<'_>) -> RestartPolicy {
     }
 }
 
-fn default_restart(scope: &Scope<'_>) -> RestartPolicy {
+fn default_restart(scope: &mut Scope<'_>) -> RestartPolicy {
     if is_job(scope.service) {
         return RestartPolicy::OnFailure { max_attempts: None };
     }
-    match scope.awaited.contains(scope.key) {
-        true => RestartPolicy::Never,
-        false => RestartPolicy::Always,
+    if scope.awaited.contains(scope.key) {
+        return RestartPolicy::Never;
     }
+    if scope.section == "services" && may_be_setup(scope.service) {
+        let reason =
+            "without `restart`, it is restarted whenever it exits, unlike with Docker Compose";
+        let remedy =
+            "add `restart: \"no\"` if it only sets something up, or else `restart: always`";
+        scope.note("depends_on", Verdict::Done, reason, remedy);
+    }
+    RestartPolicy::Always
+}
+
+/// Returns true for a service that runs its own command after another one has started, and serves nothing.
+fn may_be_setup(service: &Service) -> bool {
+    !service.depends_on.is_empty()
+        && (service.command.is_some() || service.entrypoint.is_some())
+        && service.ports.is_empty()
+        && service.expose.is_empty()
+        && service.healthcheck.is_none()
+        && service.deploy.is_none()
 }
 
 /// Returns the services whose completion others wait for.

@@ -11,10 +11,9 @@ use super::verdict::{Notes, Verdict};
 use crate::files::project_files::{ProjectFiles, source};
 use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Volume, VolumeMount, VolumeOptions};
-use muster_model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
-
-/// Number of hexadecimal digits of a path's hash in the name of its volume.
-const HASH_DIGITS: usize = 8;
+use muster_model::{
+    FOLDER_LABEL, ServiceName, clean_path, folder_key, is_os_path, is_within, relative_to,
+};
 
 /// A folder of a machine outside the cluster that became a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,6 +102,8 @@ pub(super) fn convert<'p>(
             }
             let volume = key(&path, home);
             replace_with_volume(mount, &volume);
+            let labels = [(FOLDER_LABEL.to_owned(), shown)].into();
+            changed.volumes.insert(volume.clone(), Volume { labels, ..Volume::default() });
             let service = ServiceName::new(name);
             folders.entry(path.clone()).or_insert(Folder { path, volume, service });
         }
@@ -110,8 +111,21 @@ pub(super) fn convert<'p>(
     if folders.is_empty() {
         return (Cow::Borrowed(project), Vec::new());
     }
-    let volumes = folders.values().map(|folder| (folder.volume.clone(), Volume::default()));
-    changed.volumes.extend(volumes);
+    for (name, service) in &changed.services {
+        for path in
+            service.volumes.iter().filter(|it| files.size_of(it).is_some()).filter_map(source)
+        {
+            let Some(outer) = folders.keys().find(|it| **it != home && is_within(&path, it)) else {
+                continue;
+            };
+            let (path, outer) = (display_path(&path, &home), display_path(outer, &home));
+            let reason = format!(
+                "`{path}` is sent with each `up`, and lacks what services write to `{outer}`"
+            );
+            let remedy = format!("if a service changes the file, mount `{outer}` instead");
+            notes.add(format!("services.{name}.volumes"), Verdict::Approximated, reason, &remedy);
+        }
+    }
     (Cow::Owned(changed), folders.into_values().collect())
 }
 
@@ -154,9 +168,5 @@ fn replace_with_volume(mount: &mut VolumeMount, volume: &str) {
 
 /// Returns the key of the volume for a folder. It is the same on each machine with a copy of the project.
 fn key(path: &str, home: &str) -> String {
-    let inside = muster_os::path::portable(relative_to(path, home).unwrap_or(path));
-    let name = inside.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-    let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "");
-    let name = if name.is_empty() { "folder" } else { &name };
-    format!("{name}-{}", &sha256_hex(inside.as_bytes())[..HASH_DIGITS])
+    folder_key(&muster_os::path::portable(relative_to(path, home).unwrap_or(path)))
 }

@@ -5,7 +5,9 @@ use crate::lineage::last_good;
 use crate::pulled;
 use crate::services::ImageName;
 use muster_logic::state::State;
-use muster_model::{ContainerSpec, ImageSource, Revision, normal_reference};
+use muster_model::{
+    ContainerSpec, ImageSource, ONE_OFF_LABEL, Revision, ServiceName, normal_reference,
+};
 
 /// Commands whose revision comes from the Compose file. The others do not use the digests of `muster pull`.
 const FILE_COMMANDS: [&str; 4] = ["up", "create", "plan", "apply"];
@@ -25,7 +27,10 @@ pub fn resolve(state: &State, revision: &mut Revision) {
     // An older host would drop the label with the next `up`, and so replace the container.
     let may_label = outdated_host(state).is_none();
     for (service, deployment) in revision.all_deployments_mut() {
-        let before = last_good(state, &app, service);
+        // The job of `muster run` gets the image that `up` would give its service.
+        let one_off_of = deployment.container.labels.get(ONE_OFF_LABEL).map(ServiceName::new);
+        let is_from_file = is_from_file || one_off_of.is_some();
+        let before = last_good(state, &app, one_off_of.as_ref().unwrap_or(service));
         let before = || before.into_iter().flat_map(|before| before.containers());
         deployment.for_each_container(|container| {
             if container.image.contains('@') {

@@ -8,6 +8,7 @@ use super::replicas::parse_replica;
 use super::rollouts::current_targets;
 use muster_logic::core::Core;
 use muster_logic::host::backoff::stable_period;
+use muster_logic::host::health::awaited_ports;
 use muster_logic::plan::targets::{Target, Targets};
 use muster_logic::view::ClusterView;
 use muster_model::{
@@ -307,8 +308,8 @@ pub(super) fn stuck_networks(view: &ClusterView<'_>, app: &AppName) -> Vec<Strin
     warnings
 }
 
-/// Returns true if there is a failure that needs a user: a one-shot service failed, a container cannot be created, or a
-/// replica keeps crashing. Excludes updates that are about to be rolled back.
+/// Returns true if there is a failure that needs a user: a one-shot service failed, a container cannot be created, a
+/// health check cannot run, or a replica keeps crashing. Excludes updates that are about to be rolled back.
 pub(super) fn has_failed(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
@@ -339,16 +340,39 @@ pub(super) fn has_failed(
         let is_old = |status: &ReplicaStatus| {
             request.is_some_and(|progress| status.request < progress.request.number)
         };
+        // Other ports count as closed from the first probe on.
+        let has_waited = |status: &ReplicaStatus| {
+            let service = &status.replica.service;
+            let ports = revision.deployment(service).map(|it| awaited_ports(revision, service, it));
+            status.health == Health::None && ports.is_some_and(|ports| !ports.is_empty())
+        };
         let status = view.status(assignment).filter(|status| !is_old(status));
         status.is_some_and(|status| match status.phase {
             Phase::Failed => status.container.is_some() || status.failures >= FAILURE_THRESHOLD,
             Phase::Backoff => status.restarts >= RESTART_THRESHOLD,
+            // A program that runs for a while before each exit is hardly ever seen in its backoff.
+            Phase::Running => {
+                let keeps_crashing = status.restarts > RESTART_THRESHOLD && status.past.never_ready;
+                status.past.check_cannot_run
+                    || keeps_crashing && !status.ready
+                    || status.failures > 0 && has_waited(status) && status.past.listens_nowhere()
+            }
             Phase::Pending
             | Phase::Pulling
             | Phase::Starting
-            | Phase::Running
             | Phase::Stopping
             | Phase::Completed => false,
         })
     })
+}
+
+/// Returns a warning for each service with a replica that listens on none of its ports.
+pub(super) fn closed_ports(view: &ClusterView<'_>, plan: &Plan) -> BTreeSet<String> {
+    let statuses = plan.assignments.iter().filter_map(|assignment| view.status(assignment));
+    let warning = |status: &ReplicaStatus| {
+        let ports = Vec::from_iter(status.past.closed_ports.iter().map(u16::to_string));
+        let (service, ports) = (&status.replica.service, ports.join(" or "));
+        format!("service `{service}` is running, but accepts no connections on port {ports}")
+    };
+    statuses.filter(|status| status.ready && status.past.listens_nowhere()).map(warning).collect()
 }

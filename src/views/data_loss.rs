@@ -19,7 +19,7 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
     })
 }
 
-/// Points out that a service starts over, or that a removal deletes anonymous volumes.
+/// Points out that a service starts over, or that a removal detaches anonymous volumes.
 pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
     let lost = lost_data(view, requested).map(|data| Advice {
         message: format!(
@@ -32,8 +32,8 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
     });
     let services = BTreeSet::from_iter(replicas.map(|status| &status.replica.service));
     let anonymous = services.into_iter().map(|service| Advice {
-        message: format!("the anonymous volumes of `{service}` are deleted with their data"),
-        hint: Some("only stopping an app keeps them".to_owned()),
+        message: format!("the anonymous volumes of `{service}` are set aside for 7 days, and the next `up` starts empty"),
+        hint: Some("give a volume a name to keep it".to_owned()),
     });
     lost.into_iter().chain(anonymous).collect()
 }

@@ -27,7 +27,8 @@ pub fn history(core: &Core, app: &AppName) -> Result<Vec<RevisionView>, ApiError
     let state = core.state();
     let winner = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let plan = state.plan(app);
-    let previous = previous(state, app).map(|previous| previous.id().clone());
+    let previous = previous(state, app).filter(|it| never_ready(state, it).is_none());
+    let previous = previous.map(|previous| previous.id().clone());
     let view = core.view();
     let one = |revision: &SealedRevision| {
         let parent = revision.parents.iter().find_map(|id| state.revision(app, id));
@@ -68,7 +69,15 @@ pub fn find<'s>(
     };
     if which == PREVIOUS {
         let no_earlier = || none(format!("app `{app}` has no earlier revision to restore"));
-        return previous(state, app).ok_or_else(no_earlier);
+        let previous = previous(state, app).ok_or_else(no_earlier)?;
+        let Some(service) = never_ready(state, previous) else { return Ok(previous) };
+        let sequence = previous.sequence;
+        return Err(ApiError {
+            hint: Some(format!("choose one from `muster history -p {app}`, and give its number")),
+            ..none(format!(
+                "service `{service}` never became ready in the previous revision, {sequence}"
+            ))
+        });
     }
     let sequence = which.parse::<u64>().ok();
     let is_match = |revision: &&SealedRevision| {
@@ -103,8 +112,31 @@ fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
         revision.sequence < winner.sequence
             && revision.intent == Intent::Run
             && !was_undone(revision.id())
-            && (winner.intent != Intent::Run || !differences(Some(winner), revision).is_empty())
+            && (winner.intent != Intent::Run || differs(winner, revision))
     })
+}
+
+/// Returns a service that a return to `old` would change into a version that has never been ready.
+fn never_ready<'s>(state: &'s State, old: &SealedRevision) -> Option<&'s ServiceName> {
+    let winner = state.winner(&old.app).filter(|winner| winner.intent == Intent::Run)?;
+    state.plan(&old.app)?.never_ready.iter().find_map(|(id, services)| {
+        let failed = state.revision(&old.app, id)?;
+        services.iter().find(|name| {
+            let version = old.deployment(name);
+            version == failed.deployment(name) && version != winner.deployment(name)
+        })
+    })
+}
+
+/// Returns true if two revisions differ in more than the jobs that `muster run` has added.
+fn differs(one: &SealedRevision, other: &SealedRevision) -> bool {
+    let is_one_off = |name: &ServiceName| {
+        [one, other]
+            .iter()
+            .any(|it| it.jobs.get(name).is_some_and(|job| job.one_off_of().is_some()))
+    };
+    let all = differences(Some(one), other);
+    all.iter().any(|difference| !difference.service.as_ref().is_some_and(is_one_off))
 }
 
 /// Returns the differences by service and key. For secrets, only shows that they differ.

@@ -31,11 +31,13 @@ pub use self::age::format_age;
 pub use self::autoscaling::autoscale;
 use self::autoscaling::scaling;
 use self::completion::{
-    RolloutProgress, all_started, has_failed, leftover_replicas, monitored_services,
+    RolloutProgress, all_started, closed_ports, has_failed, leftover_replicas, monitored_services,
     rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
-use self::replicas::{image, parse_replica, set_lan_addresses, waiting_reason, with_next_restart};
+use self::replicas::{
+    failed_move, image, parse_replica, set_lan_addresses, waiting_reason, with_next_restart,
+};
 use self::rollouts::{current_targets, rollout};
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
@@ -111,6 +113,7 @@ pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiErro
         Intent::Run => plan.map_or(Vec::new(), |it| reachability::warnings(&view, revision, it)),
         Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
     };
+    warnings.extend(plan.into_iter().flat_map(|plan| closed_ports(&view, plan)));
     warnings.extend(snapshots::automatic_rollback(&view, app));
     Ok(AppDetail {
         summary,
@@ -345,6 +348,11 @@ fn assigned_view(
             waits => waiting_reason(view, waits),
         });
         shown.stuck = waits.needs_somebody();
+    } else if let Some(pull) = view.pull_status(assignment).filter(|pull| !pull.done) {
+        let image = image(view, revision, &assignment.replica.service, None);
+        let problem = pull.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        shown.reason = Some(format!("pulling `{image}` for its successor{problem}"));
+        shown.stuck = pull.failure().is_some();
     } else if let Some(message) = plan.and_then(|plan| failed_move(view, plan, assignment)) {
         // The reason why it is not running is more important.
         shown.reason.get_or_insert(message);
@@ -353,16 +361,6 @@ fn assigned_view(
     }
     shown.reason = shares::explain(view, assignment).or(shown.reason);
     shown
-}
-
-/// Returns on which host a replica failed to start, so that it was not moved.
-fn failed_move(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option<String> {
-    let mut hosts = plan.setbacks.get(&assignment.replica.service)?.iter();
-    let (host, backoff) = hosts.find(|(host, backoff)| {
-        backoff.index == assignment.replica.index && **host != assignment.host
-    })?;
-    let host = view.host_name(host);
-    Some(format!("was not moved: on `{host}`, it {}", backoff.reason))
 }
 
 fn from_status(

@@ -139,6 +139,7 @@ pub(crate) fn replicas(
             Some(then) if then.spec_hash != now.spec_hash => {
                 Some((Action::Replace, causes.of(then)))
             }
+            Some(then) if now.pulls.is_some() => Some((Action::Replace, causes.of(then))),
             Some(then) if then.host != now.host => {
                 let reason = "its host is gone, drained or no longer suitable";
                 Some((Action::Move, reason.to_owned()))
@@ -249,26 +250,36 @@ fn short_name(replica: &str) -> String {
 
 /// Returns added and removed networks and volumes.
 fn objects(view: &ClusterView<'_>, old: Option<&Revision>, new: &Revision) -> Vec<Change> {
-    let names = |revision: Option<&Revision>| -> BTreeSet<String> {
-        let networks = revision.into_iter().flat_map(|r| r.networks.values());
-        let volumes = revision.into_iter().flat_map(|r| r.volumes.iter().map(move |one| (r, one)));
-        let volumes = volumes.filter(|(_, (_, volume))| !volume.external);
-        let volumes = volumes.flat_map(|(r, (key, _))| r.volume_names(key, 0, None));
-        let networks = networks.map(|network| format!("network {}", network.name));
-        networks.chain(volumes.map(|name| format!("volume {name}"))).collect()
+    // Volumes have their name in Docker.
+    let subjects = |revision: Option<&Revision>| -> BTreeMap<String, Option<String>> {
+        let mut all = BTreeMap::new();
+        let Some(revision) = revision else { return all };
+        all.extend(revision.networks.values().map(|it| (format!("network {}", it.name), None)));
+        for (key, _) in revision.volumes.iter().filter(|(_, volume)| !volume.external) {
+            let folder = revision.folder_of_volume(key).map(|path| format!("folder {path}"));
+            for name in revision.volume_names(key, 0, None) {
+                all.insert(folder.clone().unwrap_or_else(|| format!("volume {name}")), Some(name));
+            }
+        }
+        all
     };
-    let (before, after) = (names(old), names(Some(new)));
+    let (before, after) = (subjects(old), subjects(Some(new)));
     let change =
         |action, subject: &String, reason| change_without_host(action, subject.clone(), reason);
-    let added = after.difference(&before).map(|subject| {
-        let exists =
-            subject.strip_prefix("volume ").is_some_and(|name| view.volume_host(name).is_some());
-        change(Action::Create, subject, if exists { "exists; its data is kept" } else { "new" })
-    });
-    let mut changes: Vec<Change> = added.collect();
-    for subject in before.difference(&after) {
-        let kept = subject.starts_with("volume ") && new.intent != Intent::RemoveWithVolumes;
-        if !kept && new.intent != Intent::Run {
+    let known: BTreeSet<&String> = before.values().flatten().collect();
+    let mut changes = Vec::new();
+    for (subject, volume) in &after {
+        if !before.contains_key(subject) && volume.as_ref().is_none_or(|it| !known.contains(it)) {
+            let exists = volume.as_ref().is_some_and(|name| view.volume_host(name).is_some());
+            let reason = if exists { "exists; its data is kept" } else { "new" };
+            changes.push(change(Action::Create, subject, reason));
+        }
+    }
+    for (subject, volume) in before.iter().filter(|_| new.intent != Intent::Run) {
+        let is_deleted = |name: &String| {
+            new.intent == Intent::RemoveWithVolumes && !new.volumes.contains_key(name)
+        };
+        if volume.as_ref().is_none_or(is_deleted) {
             changes.push(change(Action::Remove, subject, "no longer needed"));
         }
     }
@@ -281,7 +292,7 @@ fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
         change_without_host(action, format!("job {name}"), reason)
     };
     let mut changes = Vec::new();
-    for (name, job) in &new.jobs {
+    for (name, job) in new.jobs.iter().filter(|(_, job)| job.one_off_of().is_none()) {
         let Some((old, before)) = old.and_then(|old| Some((old, old.jobs.get(name)?))) else {
             changes.push(change(Action::Create, name, "new"));
             continue;
@@ -293,9 +304,10 @@ fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
             changes.push(change(Action::Replace, name, "its schedule or `manual` changed"));
         }
     }
-    let gone = old.into_iter().flat_map(|old| old.jobs.keys());
-    let gone = gone.filter(|name| !new.jobs.contains_key(*name));
-    changes.extend(gone.map(|name| change(Action::Remove, name, "no longer needed")));
+    let gone = old.into_iter().flat_map(|old| &old.jobs);
+    let gone =
+        gone.filter(|(name, job)| !new.jobs.contains_key(*name) && job.one_off_of().is_none());
+    changes.extend(gone.map(|(name, _)| change(Action::Remove, name, "no longer needed")));
     changes
 }
 

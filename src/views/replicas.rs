@@ -3,11 +3,25 @@
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_model::{
-    Assignment, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Waiting, WallSeconds,
+    Assignment, Plan, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Waiting, WallSeconds,
 };
 
 /// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
 const RESTART_DELAY_MAX: u64 = 90;
+
+/// Returns on which host a replica failed to start, so that it was not moved.
+pub(super) fn failed_move(
+    view: &ClusterView<'_>,
+    plan: &Plan,
+    assignment: &Assignment,
+) -> Option<String> {
+    let mut hosts = plan.setbacks.get(&assignment.replica.service)?.iter();
+    let (host, backoff) = hosts.find(|(host, backoff)| {
+        backoff.index == assignment.replica.index && **host != assignment.host
+    })?;
+    let host = view.host_name(host);
+    Some(format!("was not moved: on `{host}`, it {}", backoff.reason))
+}
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(

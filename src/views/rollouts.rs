@@ -37,5 +37,6 @@ pub(super) fn rollout(
         total: assignments.len() as u32,
         failed: rollout.failed.len() as u32,
         reason: rollout.reason.clone(),
+        failed_container: rollout.failed_container.clone(),
     })
 }

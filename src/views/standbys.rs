@@ -65,7 +65,8 @@ pub(super) fn annotate_standbys(
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
                 replica.reason.get_or_insert_with(|| {
-                    format!("failed over from `{from}`, losing the last {age}")
+                    let ago = format_age(wall.0.saturating_sub(takeover.at.0));
+                    format!("failed over from `{from}`, losing the last {age} ({ago} ago)")
                 });
             }
         }

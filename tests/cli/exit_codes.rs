@@ -78,7 +78,15 @@ fn script_gets_the_verdict() {
         let child = spawn_waiting(&cluster, message);
         let reason = Some("replica `db/1` keeps crashing".to_owned());
         let (stage, from) = (Stage::RolledBack, Some(1));
-        let undone = RolloutView { stage, from, updated: 1, total: 3, failed: 1, reason };
+        let undone = RolloutView {
+            stage,
+            from,
+            updated: 1,
+            total: 3,
+            failed: 1,
+            reason,
+            failed_container: None,
+        };
         cluster.agent.state().rollouts.insert("db".into(), undone);
         fails(message, &cluster.sandbox.end_of(child), 1, "keeps crashing");
     }
@@ -210,7 +218,7 @@ fn agent_failure_while_waiting_exits_with_3() {
 #[test]
 fn commands_that_need_containers_fail_for_an_unknown_app() {
     let cluster = cluster("postgres");
-    let others = ["pause", "wait db", "run db", "job run db", "rollout abort db"];
+    let others = ["pause", "wait db", "job run db", "rollout abort db"];
     let deploys = |message: &&str| message.starts_with("up") || message.starts_with("apply");
     for message in START_COMMANDS.into_iter().filter(|message| !deploys(message)).chain(others) {
         fails(message, &cluster.run(message), 1, "no app `shop`");

@@ -78,6 +78,7 @@ fn rolling(stage: Stage, reason: Option<&str>) -> RolloutView {
         total: 4,
         failed: 1,
         reason: reason.map(str::to_owned),
+        failed_container: None,
     }
 }
 
@@ -126,10 +127,7 @@ fn up_and_ps_report_a_rollback_with_its_reason() {
     let message = format!("service `web` was rolled back to revision 1: {reason}");
     assert_eq!(output.code, 1, "{output:?}");
     assert!(output.stderr.contains(&format!("error: {message}\n")), "{output:?}");
-    assert!(
-        output.stderr.contains("hint: check its output with `muster logs -p shop web`"),
-        "{output:?}"
-    );
+    assert!(!output.stderr.contains("muster logs"), "no container has output: {output:?}");
     assert!(cluster.run("ps").stderr.contains(&message));
 }
 

@@ -23,7 +23,7 @@ fn only_unused_volumes_are_removed() {
     let cluster = Cluster::new(FILE);
     let kept = cluster.run("volume rm -y shop_data");
     let why = "error: `shop_data` stays on host `alpha`: container `shop-db-1.1` uses it\n  hint: \
-               `muster down -v` removes an app together with its volumes\n";
+               remove its app first with `muster down`\n";
     check(&kept, 1, "", why);
     let none = cluster.run("volume rm -y other");
     let why = "error: no host has volume `other`\n  hint: run `muster volume ls` to see all \

@@ -17,6 +17,7 @@ mod apps {
     pub(crate) mod databases;
     mod develop;
     mod docker_api;
+    mod first_day;
     mod git_deploys;
     mod guestbook;
     mod health;

@@ -148,7 +148,7 @@ class Apps(LabTest):
             expect_state(page, state)
 
         button(page, "Remove").click()
-        expect(page.get_by_role("dialog")).to_contain_text("anonymous volumes of idle are deleted")
+        expect(page.get_by_role("dialog")).to_contain_text("anonymous volumes of idle are set aside")
         page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
         page.get_by_label("Also delete its volumes").check()
         expect(page.get_by_role("dialog")).to_contain_text("volume idle-data")

@@ -83,12 +83,29 @@ ln -s /usr/local/bin/muster ~/.docker/cli-plugins/docker-muster
 | `ps -q` | prints names such as `web/1` | prints the ids of the containers |
 | `up` with `build:` | builds an image if its source has changed | the same. Docker Compose only builds missing images |
 | `ls` | lists all apps | lists projects with running containers, and all with `--all` |
-| `run` | needs a running app | first deploys the service, and starts its dependencies |
+| `run` | starts the dependencies that are missing | also updates them, and deploys the service without starting it |
 | `run -p`, `run -v` | project name, more details | `--publish`, `--volume` |
 | `run -d` | prints a name such as `web-run/1` | prints the name of the container |
 | `export` | writes Kubernetes manifests | writes the files of a container |
 | `top` | shows the resource usage of all apps | lists the processes in containers |
 | `version` | prints the version of muster | prints the version of Docker Compose that it replaces |
+
+## Different outcomes
+
+What Docker Compose keeps, muster keeps, and what serves there serves here. These are the exceptions. `check` reports
+those that it can see in the file, and `up` the others.
+
+| if | muster | because |
+|---|---|---|
+| a service without `restart` exits, and none waits for that | restarts it, and fails `up` | nobody watches a cluster. Add `restart: \"no\"` |
+| a `healthcheck` fails, or its program is missing | sends that replica no traffic | another replica may work |
+| a service opens none of its `ports` | fails `up` after ten minutes, and keeps it running | exit code 0 means that the app serves |
+| an update fails | [restores the previous version](../guides/updates.md#when-an-update-fails) | the app stays up |
+| you remove a service from the file | removes its containers, and keeps its volumes | the file describes the whole app |
+| `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
+| you edit a mounted file on a laptop | sends it with the next `up` | the container is on another machine |
+| a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |
+| you edit a laptop's folder that a service writes to | [does not copy it again](../guides/data.md#folders-of-a-laptop) | that would overwrite its data |
 
 ## Scripts that use `docker`
 

@@ -416,6 +416,12 @@ fn row_28_29_30_31_bad_versions_roll_back_without_downtime() {
 }
 
 #[test]
+fn row_31_never_healthy_version_rolls_back_after_its_start_period() {
+    let faults = run_seeds("row_31_never_healthy", rollouts::never_healthy, &[1]);
+    faults.require(&[("bad revisions", faults.bad_revisions)]);
+}
+
+#[test]
 fn row_29_first_deploy_that_crashes_early_never_counts_as_stable() {
     let faults = run_seeds("row_29_what_ends", rollouts::bad_first_deploy, &[1, 3]);
     faults.require(&[("bad revisions", faults.bad_revisions)]);

@@ -167,6 +167,7 @@ pub(crate) fn statuses(plan: &Plan) -> Vec<Record> {
             request: 0,
             own_data: false,
             past: Past::default(),
+            pull: None,
             ipv6: BTreeMap::new(),
         };
         by_host.entry(assignment.host.clone()).or_default().push(status);

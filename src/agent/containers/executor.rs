@@ -1,5 +1,6 @@
 //! Executes an operation on the engine and reports the result. Makes no decisions.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use super::observer::ObserverHandle;
 use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
 use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
+use crate::images::emulation::can_run;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
 use crate::monitoring::logs::{Masks, mask_message, mask_output};
@@ -24,7 +26,7 @@ use muster_logic::autoscale::vertical;
 use muster_logic::core::Core;
 use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
-use muster_model::{Hook, Phase, PreStopHooks, Resize};
+use muster_model::{ContainerSpec, Hook, HostId, Phase, PreStopHooks, Resize};
 use muster_monitoring::logs::archive::Archive;
 use muster_storage::Storage;
 use muster_storage::aside::set_aside;
@@ -68,6 +70,7 @@ impl Executor {
     ) -> Result<(), Failure> {
         match operation {
             Operation::Run(run) => self.run(*run, progress).await,
+            Operation::Pull { containers } => self.pull(containers, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
                 check_restart(&progress.core, &self.storage, &container).await?;
@@ -211,23 +214,51 @@ impl Executor {
         }
     }
 
+    /// Fetches the image of a container. Returns its reference on this host.
+    async fn fetch(
+        &self,
+        container: &ContainerSpec,
+        sources: Vec<(HostId, SocketAddr)>,
+        progress: &Progress,
+    ) -> Result<String, Failure> {
+        let (reference, policy) = (container.image.clone(), container.pull_policy);
+        let login = login(&progress.core, &reference).await;
+        let request = ImageRequest { reference: reference.clone(), policy, sources, login };
+        match container.image_pin() {
+            Some(pin) => self.images.fetch_pinned(&*self.engine, request, pin, progress).await,
+            None => self.images.fetch(request, progress).await.map(|()| reference),
+        }
+    }
+
+    async fn pull(
+        &self,
+        containers: Vec<ContainerSpec>,
+        progress: &Progress,
+    ) -> Result<(), Failure> {
+        for container in containers {
+            let image = container.image.clone();
+            let locate = move |core: &Core| {
+                (core.view().image_sources(&image), core.facts().platform.clone())
+            };
+            let (sources, platform) =
+                progress.core.query(locate).await.map_err(|error| error.message)?;
+            let reference = self.fetch(&container, sources, progress).await?;
+            let Some(image) = self.engine.image(&reference).await? else { continue };
+            if !can_run(&platform, &image.platform).await {
+                let (name, offered) = (container.image, image.platform);
+                let reason = format!("`{name}` is for {offered}, but this host is {platform}");
+                return Err(reason.into());
+            }
+        }
+        Ok(())
+    }
+
     async fn run(&self, mut run: RunReplica, progress: &Progress) -> Result<(), Failure> {
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
         progress.report(Phase::Pulling).await;
-        let request = ImageRequest {
-            reference: run.container.image.clone(),
-            policy: run.container.pull_policy,
-            sources: run.image_sources.clone(),
-            login: login(&progress.core, &run.container.image).await,
-        };
-        match run.container.image_pin() {
-            Some(pin) => {
-                run.container.image =
-                    self.images.fetch_pinned(&*self.engine, request, pin, progress).await?
-            }
-            None => self.images.fetch(request, progress).await?,
-        }
+        run.container.image =
+            self.fetch(&run.container, run.image_sources.clone(), progress).await?;
         progress.report(Phase::Starting).await;
         for network in networks(&run) {
             let network = CreateNetwork { beside: is_adopted, ..network };

@@ -25,6 +25,7 @@ use super::processes::Processes;
 use super::requests::owner;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::hosts::boot;
+use crate::monitoring::logs::mask_checks;
 use muster_docker::dynamic::Engine;
 use muster_docker::{EngineError, EngineInfo, Labelled};
 use muster_doctor::space_of;
@@ -33,7 +34,8 @@ use muster_logic::host::disk_pressure::DiskPressure;
 use muster_logic::host::load::LoadAverage;
 use muster_logic::host::operation::Observation;
 use muster_model::{
-    AnonymousVolume, AppName, Capacity, HostFacts, Inventory, ReplicaId, Subnets, is_path_name,
+    AnonymousVolume, AppName, Capacity, Container, HostFacts, Inventory, ReplicaId, Subnets,
+    is_path_name,
 };
 use muster_monitoring::machine::LoadSampler;
 use muster_runtime::supervisor::Supervisor;
@@ -224,8 +226,7 @@ impl Observer {
         let app = |name: &str| AppName::from(name);
         match all {
             Ok((mut containers, networks, volumes)) => {
-                self.deps.pauses.hide(&mut containers);
-                self.lan_router.update(&containers, &self.core).await;
+                self.process(&mut containers).await;
                 let own = volumes.iter().filter_map(|one| Some((one.name.clone(), owner(one)?)));
                 let own_volumes = own.collect();
                 let anonymous = volumes.iter().filter_map(|volume| {
@@ -265,13 +266,19 @@ impl Observer {
     async fn observe_containers(&mut self) {
         match self.deps.engine.containers().await {
             Ok(mut containers) => {
-                self.deps.pauses.hide(&mut containers);
-                self.lan_router.update(&containers, &self.core).await;
+                self.process(&mut containers).await;
                 self.observed.set_containers(containers);
                 self.core.event(Event::Observed(self.observed.clone())).await;
             }
             Err(error) => self.mark_unreachable(&error),
         }
+    }
+
+    /// Hides brief pauses and secrets from the core, and sets the routes of containers on a LAN.
+    async fn process(&mut self, containers: &mut [Container]) {
+        self.deps.pauses.hide(containers);
+        self.lan_router.update(containers, &self.core).await;
+        mask_checks(&self.core, containers).await;
     }
 
     fn mark_unreachable(&mut self, error: &EngineError) {

@@ -229,3 +229,13 @@ pub(crate) async fn serve(mut lines: mpsc::Receiver<LogLine>, mut to: impl Async
     // The reader may have disconnected.
     let _ = to.shutdown().await;
 }
+
+/// Masks the secrets in the output of failed health checks.
+pub(crate) async fn mask_checks(core: &CoreHandle, containers: &mut [Container]) {
+    for Container { check, replica, .. } in containers {
+        if let Some(failure) = check.as_mut().and_then(|check| check.failure.as_mut()) {
+            let output = std::mem::take(&mut failure.output);
+            failure.output = mask_message(core, replica.app.clone(), output).await;
+        }
+    }
+}

@@ -19,6 +19,7 @@ use muster_api::{
 };
 use muster_logic::core::Core;
 use muster_logic::volumes::aside::SetAsideVolume;
+use muster_logic::volumes::folder_of_volume;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
@@ -189,9 +190,18 @@ impl Agent {
         let volumes = self.storage.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
-        let query =
-            move |core: &Core| (local_uses(&core.view()), host_names(core), copies(core, now));
-        let (needed, names, copies) = cluster.core.query(query).await?;
+        let owned = volumes.iter().filter_map(|it| Some((it.name.clone(), it.app.clone()?)));
+        let owned: Vec<_> = owned.collect();
+        let query = move |core: &Core| {
+            let view = core.view();
+            let folder = |(name, app): (String, _)| {
+                folder_of_volume(&view, &app, &name).map(|folder| (name, folder))
+            };
+            let stand_ins: BTreeMap<String, String> =
+                owned.into_iter().filter_map(folder).collect();
+            (local_uses(&view), host_names(core), copies(core, now), stand_ins)
+        };
+        let (needed, names, copies, stand_ins) = cluster.core.query(query).await?;
         let asides = aside::list(&self.storage).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
@@ -208,7 +218,8 @@ impl Agent {
                 .and_then(|name| copies.get(name).cloned());
             let copy = copy.or(part.map(|_| "incomplete standby copy".to_owned()));
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
-            VolumeView { volume, apps, used_on, spare, about }
+            let folder = stand_ins.get(&volume.name).cloned();
+            VolumeView { volume, apps, used_on, spare, about, folder }
         };
         Ok(volumes.into_iter().map(view).collect())
     }
@@ -233,7 +244,8 @@ impl Agent {
             let is_ours =
                 view.volume.app.as_ref().is_some_and(|app| app.as_str() != EXTERNAL_OWNER)
                     && !view.spare
-                    && view.about.is_none();
+                    && view.about.is_none()
+                    && (view.folder.is_none() || view.used_on.is_some());
             let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
             // Docker Compose may have created it, before muster took over the app.
             let is_old_copy = view.used_on.is_some();

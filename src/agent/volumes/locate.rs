@@ -102,6 +102,10 @@ impl LocatedData {
             }
             let data = service.and_then(|service| bound.get(&service));
             if let Some(data) = data.filter(|_| begins && !change.host.is_empty()) {
+                let revision = &self.0.revision;
+                let folder =
+                    revision.data_spec(data).and_then(|(key, _)| revision.folder_of_volume(key));
+                let data = folder.as_ref().unwrap_or(data);
                 change.reason.push_str(&format!("; its data `{data}` is there"));
             }
         }
@@ -117,6 +121,12 @@ impl LocatedData {
             preview.notes.push(Advice {
                 message: format!("volume `{name}` is kept because another app uses it"),
                 hint: Some(format!("once no app needs it, run `muster volume rm {name}`")),
+            });
+        }
+        for folder in self.0.removal.folders.values() {
+            preview.notes.push(Advice {
+                message: format!("`{folder}` is kept, as with Docker Compose"),
+                hint: Some(format!("to delete its data, run `muster volume rm {folder}`")),
             });
         }
         for subject in self.0.removal.deleted.iter().map(subject) {

@@ -220,6 +220,23 @@ pub fn dependency_closure(
     Ok(names)
 }
 
+/// Adds these services of `current` that a revision lacks, unless they need one that is gone.
+pub fn keep_services(revision: &mut Revision, current: &Revision, names: &BTreeSet<ServiceName>) {
+    let mut kept = current.deployments.clone();
+    kept.retain(|name, _| names.contains(name) && !revision.deployments.contains_key(name));
+    for _ in 0..kept.len() {
+        let known: BTreeSet<_> = kept.keys().chain(revision.deployments.keys()).cloned().collect();
+        kept.retain(|_, deployment| {
+            let needed = deployment.depends_on.iter().filter(|(_, it)| it.required);
+            needed.map(|(name, _)| name).chain(&deployment.joins).all(|name| known.contains(name))
+        });
+    }
+    for (name, deployment) in kept {
+        revision.copy_objects(current, &deployment);
+        revision.deployments.insert(name, deployment);
+    }
+}
+
 /// Merges the selected services into the current revision.
 fn overlay(current: Revision, new: Revision) -> Revision {
     let mut all = Revision { origin: new.origin, ..current };

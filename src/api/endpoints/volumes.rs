@@ -118,6 +118,9 @@ pub struct VolumeView {
     /// What it contains, if it is a standby copy or data that was set aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
+    /// The folder in the Compose file that it stands in for, such as `./data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
 }
 
 impl VolumeView {

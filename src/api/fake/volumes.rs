@@ -23,6 +23,7 @@ fn volume(name: &str, container: Option<&str>) -> VolumeView {
         used_on: None,
         spare: false,
         about: None,
+        folder: None,
     }
 }
 

@@ -134,7 +134,7 @@ impl Takeover<'_> {
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
         // Compose has started it without stored variables. The project stays on the host where it runs.
-        let TranslatedProject { mut translation, folder, host: _, monitored, source } =
+        let TranslatedProject { mut translation, folder, host: _, monitored, inactive, source } =
             load::translate_project(&files, &services, Default::default(), "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, specify them with `-f`"))?;
         let loaded = load::load(&files, &services, None)?;
@@ -153,6 +153,8 @@ impl Takeover<'_> {
             monitored,
             source,
             is_offline: false,
+            inactive,
+            may_switch_data: true,
         };
         if self.is_dry_run {
             let mut wanted = desired(translation);

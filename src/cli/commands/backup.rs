@@ -3,16 +3,21 @@
 mod progress;
 mod set;
 
+use std::time::{Duration, Instant};
+
 use serde::Serialize;
 
+use crate::deploy::follow::POLL_INTERVAL;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::Column;
+use crate::ui::slow::explained;
 use crate::ui::{printer, show};
 use crate::{Context, args};
-use muster_api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
+use muster_api::client::Client;
+use muster_api::{AppSummary, BackUp, BackedUp, ClusterBackups, SavedVolume};
 use muster_model::{AppName, Snapshot};
 use muster_volume_tasks::backups::{backup_failures, left_out};
 
@@ -20,6 +25,8 @@ pub(crate) use progress::with_progress;
 
 /// A host that starts its backup this much later than scheduled is probably down.
 const OVERDUE_SECONDS: u64 = 3600;
+/// Time that services get to be ready again after a backup has stopped them.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of digits of a snapshot's id that are shown.
 const SHORT_ID_LEN: usize = 8;
 
@@ -77,6 +84,7 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
         .set_interrupt_hint("the backup is still running; `muster backup ls` shows its progress");
     let request = BackUp { apps: apps.into_iter().collect() };
     let client = context.client();
+    let before = client.apps().await?;
     let done = with_progress(context, client.back_up(&request)).await?;
     if context.json {
         context.printer.json(&done)?;
@@ -85,9 +93,38 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
     }
     warn_unresponsive(&context.printer, &done.silent);
     let mut failures = backup_failures(&done);
-    let Some(first) = failures.next() else { return Ok(Outcome::Done) };
+    let Some(first) = failures.next() else {
+        let restarted = await_restarts(&done, &before, &client);
+        explained(&context.printer, "the stopped services to be ready again", restarted).await?;
+        return Ok(Outcome::Done);
+    };
     failures.for_each(|other| context.printer.warn(&other));
     Err(CliError::cluster(first))
+}
+
+/// Waits until the saved apps have as many ready replicas as before their backup.
+async fn await_restarts(
+    done: &BackedUp,
+    before: &[AppSummary],
+    client: &Client,
+) -> Result<(), CliError> {
+    let saved = || done.hosts.iter().flat_map(|host| &host.volumes).flat_map(|volume| &volume.apps);
+    let is_behind = |now: &AppSummary| {
+        let was_better =
+            |then: &AppSummary| then.app == now.app && now.ready < then.ready.min(now.wanted);
+        saved().any(|app| *app == now.app) && before.iter().any(was_better)
+    };
+    let began = Instant::now();
+    while let Some(AppSummary { app, .. }) = client.apps().await?.into_iter().find(is_behind) {
+        if began.elapsed() >= RESTART_TIMEOUT {
+            let message = format!("the backup is complete, but app `{app}` is not ready again");
+            return Err(
+                CliError::cluster(message).hint(format!("check it with `muster ps -p {app}`"))
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
@@ -96,7 +133,7 @@ fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
     let rows = done.hosts.iter().flat_map(|host| {
         host.volumes.iter().filter(saved).map(|volume| {
             vec![
-                printer::line(&volume.volume),
+                show::backed_up_volume(&volume.volume, &volume.apps),
                 host.host.clone(),
                 size(volume.size),
                 size(volume.added),
@@ -169,7 +206,7 @@ fn row(snapshot: &Snapshot) -> Vec<String> {
     vec![
         show::time(snapshot.at.0),
         show::or_dash(&show::list(&snapshot.apps)),
-        printer::line(&snapshot.volume),
+        show::backed_up_volume(&snapshot.volume, &snapshot.apps),
         snapshot.host.clone(),
         size(snapshot.size),
         short_id(&snapshot.id),

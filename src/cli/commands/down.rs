@@ -110,7 +110,7 @@ pub(crate) async fn remove(
     }
     context.print_if_json(&applied)?;
     if wait == Wait::No {
-        context.printer.say(&crate::deploy::follow::status_hint(app));
+        context.printer.say(&crate::deploy::failures::status_hint(app));
     } else if applied.submitted.changed {
         let time = show::elapsed(applied.elapsed);
         context.printer.say(&format!("removed app `{app}` after {time}"));
@@ -169,8 +169,11 @@ async fn await_deletion(
     Ok(())
 }
 
-/// Returns the number of volumes that are kept.
+/// Returns the number of volumes that only `down -v` removes.
 fn kept_volumes(revision: &Revision) -> usize {
-    let kept = revision.volumes.iter().filter(|(_, volume)| !volume.external);
+    let kept = revision
+        .volumes
+        .iter()
+        .filter(|(key, volume)| !volume.external && revision.folder_of_volume(key).is_none());
     kept.map(|(key, _)| revision.volume_names(key, 0, None).len()).sum()
 }

@@ -6,6 +6,7 @@ use super::ls;
 use crate::Context;
 use crate::args::{ProjectArgs, now};
 use crate::compose_cli::drop_in::Dialect;
+use crate::deploy::failure_logs::failure_logs;
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::container::State;
@@ -105,6 +106,12 @@ pub(crate) async fn run(args: PsArgs, global: ProjectArgs, context: &Context) ->
     }
     for message in detail.services.iter().filter_map(show::rollout) {
         context.printer.say(&message);
+    }
+    if !context.quiet()
+        && !is_compose
+        && let Some(logs) = failure_logs(&context.client(), &detail).await
+    {
+        context.printer.say_lines(&logs);
     }
     for message in detail.services.iter().filter_map(show::scaling) {
         context.printer.say(&message);

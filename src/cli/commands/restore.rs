@@ -8,8 +8,9 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show, terminal};
 use crate::{Context, args};
+use muster_api::client::Client;
 use muster_api::{RestoreVolumes, VolumesRestored};
-use muster_model::AppName;
+use muster_model::{AppName, folder_key};
 use muster_volume_tasks::backups;
 
 /// Restore the volumes of an app from a backup
@@ -50,16 +51,20 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
         Some(app) => app,
         None => load::app_name(&global.merge(args.project))?.to_string(),
     };
+    let client = context.client();
+    let volume = match args.volume {
+        Some(name) => Some(resolve(&app, name, &client).await?),
+        None => None,
+    };
     let preview = RestoreVolumes {
         app,
-        volume: args.volume,
+        volume,
         host: args.host,
         // The agent decides whether it is a time, because an id can look like one.
         until: args.at.as_deref().and_then(|at| args::parse_time(at).ok()),
         at: args.at,
         dry_run: true,
     };
-    let client = context.client();
     let plan = client.restore_volumes(&preview).await?;
     if args.dry_run && context.json {
         return context.finish_with_json(&plan);
@@ -111,11 +116,21 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
     Ok(Outcome::Done)
 }
 
+/// Returns the name that backups have for a folder such as `./data`. Other names stay as they are.
+async fn resolve(app: &str, name: String, client: &Client) -> Result<String, CliError> {
+    let Some(path) = name.strip_prefix("./") else { return Ok(name) };
+    let stand_in = format!("{app}_{}", folder_key(path.trim_end_matches('/')));
+    match client.snapshots().await?.iter().any(|snapshot| snapshot.volume == stand_in) {
+        true => Ok(stand_in),
+        false => Ok(super::volume::data_name(&name)?),
+    }
+}
+
 fn table(plan: &VolumesRestored) -> String {
     let columns = ["VOLUME", "HOST", "BACKUP", "SNAPSHOT", "SIZE"].map(Column::new);
     let rows = plan.volumes.iter().map(|volume| {
         vec![
-            printer::line(&volume.volume),
+            show::backed_up_volume(&volume.volume, &volume.snapshot.apps),
             volume.host.clone(),
             show::time(volume.snapshot.at.0),
             short_id(&volume.snapshot.id),

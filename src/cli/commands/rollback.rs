@@ -82,7 +82,7 @@ pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Conte
     let wait = Wait::from_flags(args.detach, args.timeout);
     let applied = apply(context, &client, request, wait).await?;
     if args.detach {
-        context.printer.say(&crate::deploy::follow::status_hint(&app));
+        context.printer.say(&crate::deploy::failures::status_hint(&app));
     }
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

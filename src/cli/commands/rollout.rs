@@ -122,7 +122,7 @@ async fn decide(
         applied => applied?,
     };
     if args.detach {
-        context.printer.say(&crate::deploy::follow::status_hint(&app));
+        context.printer.say(&crate::deploy::failures::status_hint(&app));
     }
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

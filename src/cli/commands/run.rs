@@ -13,7 +13,7 @@ use crate::build::{Mode, build_images};
 use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::submit::{Wait, apply};
-use crate::deploy::{autostart, load};
+use crate::deploy::{autostart, load, local_paths, one_off};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::follow_run::{attach, attach_terminal, outcome};
 use crate::ui::interactive::LocalIo;
@@ -21,9 +21,11 @@ use muster_api::edits::ApplyOptions;
 use muster_api::{ForgetRun, StartRun};
 use muster_compose::ShortMount;
 use muster_model::{Attended, Extras, Mount, MountSource, ReplicaId, ServiceName, clean_path};
-use muster_translate::Translation;
 
 /// Run one container of a service, or a job, somewhere in the cluster
+///
+/// Uses the service as it is in the Compose file now, and starts its dependencies. The replicas of the service do not
+/// change.
 ///
 /// Returns the exit code of the program, which gets a terminal if this command has one. The container joins the
 /// networks of the service, but gets no requests for it, and does not restart. If this command ends first, the
@@ -82,7 +84,7 @@ pub(crate) struct RunArgs {
     /// Drop a Linux capability
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
-    /// Accepted for compatibility; this command never starts other services
+    /// Do not start the services that it depends on
     #[arg(long)]
     no_deps: bool,
     /// Program to run instead of the entrypoint
@@ -111,7 +113,7 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
     let local_io = LocalIo::select(args.interactive && !args.detach, args.no_tty);
     let project = global.merge(args.project);
     let app = load::app_name(&project)?;
-    let service = ServiceName::new(&args.service);
+    let mut service = ServiceName::new(&args.service);
     let mut environment = BTreeMap::new();
     for file in &args.env_from_file {
         environment.extend(read_variables(file)?);
@@ -131,12 +133,27 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
         service_ports: args.service_ports,
         use_aliases: args.use_aliases,
     };
+    if let Some(remote) = context.remote() {
+        local_paths::reject_local_mounts(&extras.mounts, remote.name())?;
+    }
     let given_name = extras.name.clone();
-    if context.dialect == Dialect::Compose {
-        let image = deploy(project, &service, (args.build, args.no_deps), context).await?;
-        extras.image = image.filter(|_| args.build);
-    } else if args.build {
-        extras.image = build(project, &service, context).await?;
+    let is_compose = context.dialect == Dialect::Compose;
+    let client = context.client();
+    if is_compose {
+        autostart::ensure_agent(context, &client).await?;
+    }
+    // Jobs, and services that only the cluster knows, run as they are deployed.
+    if args.build || load::has_service(&project, &args.service, &client).await? {
+        let selection = Selection::new(ProjectArgs::default(), vec![args.service], args.no_deps);
+        let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
+        wanted.confirm_data(context).await?;
+        wanted.may_switch_data = true;
+        let mode = if args.build { Mode::Always } else { Mode::Missing };
+        build_images(context, &client, &mut wanted.translation, mode).await?;
+        if is_compose {
+            deploy(wanted.clone(), &service, context).await?;
+        }
+        service = one_off::prepare(&wanted, &service, &mut extras, context).await?;
     }
     let request = StartRun {
         app: app.clone(),
@@ -153,7 +170,6 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
             LocalIo::OutputOnly => None,
         },
     };
-    let client = context.client();
     let run = client.start_run(&request).await?;
     let name = format!("{}/{}", run.name, run.run);
     if args.detach {
@@ -188,44 +204,14 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
     outcome(&finished)
 }
 
-/// Builds the image of a service, and returns its reference, or `None` if the service has no `build`.
-async fn build(
-    project: ProjectArgs,
-    service: &ServiceName,
-    context: &Context,
-) -> Result<Option<String>, CliError> {
-    let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], true);
-    let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
-    build_images(context, &context.client(), &mut wanted.translation, Mode::Always).await?;
-    Ok(built(&wanted, service))
-}
-
-fn built(wanted: &DesiredApp, service: &ServiceName) -> Option<String> {
-    let Translation { revision, builds, .. } = &wanted.translation;
-    let is_built = builds.iter().any(|build| build.service == service.as_str());
-    let deployment = revision.deployments.get(service).filter(|_| is_built);
-    deployment.map(|deployment| deployment.container.image.clone())
-}
-
-/// Deploys a service without starting it, and starts its dependencies, as Docker Compose does. Returns its image if the
-/// service has `build`. Jobs and running services do not change.
+/// Deploys a service without starting it, and updates its dependencies, as Docker Compose does. A running service does
+/// not change.
 async fn deploy(
-    project: ProjectArgs,
+    wanted: DesiredApp,
     service: &ServiceName,
-    (builds, no_deps): (bool, bool),
     context: &Context,
-) -> Result<Option<String>, CliError> {
+) -> Result<(), CliError> {
     let client = context.client();
-    autostart::ensure_agent(context, &client).await?;
-    let current = client.revision(&load::app_name(&project)?).await;
-    if current.is_ok_and(|current| current.jobs.contains_key(service)) {
-        return Ok(None);
-    }
-    let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], no_deps);
-    let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
-    let mode = if builds { Mode::Always } else { Mode::Missing };
-    build_images(context, &client, &mut wanted.translation, mode).await?;
-    let image = built(&wanted, service);
     let options = ApplyOptions {
         one_off: Some(service.clone()),
         may_complete: true,
@@ -235,7 +221,7 @@ async fn deploy(
     // The container waits for its dependencies itself.
     apply(context, &client, request, Wait::No).await?;
     context.set_interrupt_hint("nothing was run");
-    Ok(image)
+    Ok(())
 }
 
 /// Reads a file of variables.

@@ -55,7 +55,7 @@ pub(crate) async fn run(args: ScaleArgs, global: ProjectArgs, context: &Context)
     let wait = Wait::from_flags(args.detach, args.timeout).for_dialect(context.dialect);
     let applied = apply_until(context, &client, request, wait.until_settled()).await?;
     if args.detach {
-        context.printer.say(&crate::deploy::follow::status_hint(&app));
+        context.printer.say(&crate::deploy::failures::status_hint(&app));
     }
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

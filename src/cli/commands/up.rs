@@ -10,14 +10,17 @@ use crate::args::{ProjectArgs, Timeout, TimeoutParser};
 use crate::build::{self, Mode};
 use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::deploy::follow::{Until, earlier_failures};
+use crate::deploy::failures::earlier_failures;
+use crate::deploy::follow::Until;
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, rehearsal, single_host, snapshot};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
+use crate::ui::slow::explained;
 use muster_api::client::Client;
 use muster_api::edits::{ApplyOptions, Recreate, manually_stopped};
-use muster_api::{PlanPreview, SubmitRequest};
+use muster_api::{Advice, AppDetail, PlanPreview, SubmitRequest};
+use muster_model::{Deployment, Revision};
 
 /// Run a Compose file on the cluster
 ///
@@ -123,7 +126,7 @@ pub(super) struct CommonArgs {
     /// Number of replicas of a service, instead of that in the file
     #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::parse_target)]
     scale: Vec<(String, u32)>,
-    /// Accepted for compatibility; this command never prompts
+    /// Do not ask before a service gets other data for a folder such as `./data`
     #[arg(short = 'y', long)]
     yes: bool,
 }
@@ -211,7 +214,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         no_recreate,
         pull,
         scale,
-        yes: _,
+        yes,
     } = args.what;
     if pull == Some(Pull::Never) {
         let message = "`--pull never` is not supported";
@@ -231,6 +234,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         ..ApplyOptions::default()
     };
     let mut wanted = DesiredApp::load(selection, global, command, context).await?;
+    wanted.may_switch_data = yes;
     let client = context.client();
     if args.dry_run {
         let (preview, _) = wanted.preview(&client, &options).await?;
@@ -256,8 +260,13 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     if !args.no_start {
         options.stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     }
-    if in_foreground || options.may_complete && !args.no_start {
-        options.again = before.as_ref().map(exits::completed).unwrap_or_default();
+    let completed = before.as_ref().filter(|_| !args.no_start).map(exits::completed);
+    options.again = completed.unwrap_or_default();
+    if !in_foreground && !options.may_complete {
+        let deployments = &wanted.translation.revision.deployments;
+        // muster cannot tell whether the files in a mounted folder have changed, such as those of migrations.
+        let may_differ = |it: &Deployment| it.life.is_endless() && it.has_binds();
+        options.again.retain(|service| deployments.get(service).is_some_and(may_differ));
     }
     if in_foreground {
         let (selected, translation) = (wanted.selected.clone(), &wanted.translation);
@@ -269,6 +278,9 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     let (mut request, preview) =
         plan_request(wanted, (&options, pulls_all), command, &client, context).await?;
     submit::show_plan(&preview, context)?;
+    if let Some(before) = before.as_ref().filter(|_| !args.no_start) {
+        note_skipped(before, &request.revision, &preview, context);
+    }
     if (args.snapshot || args.rehearse) && preview.changes.is_empty() {
         context.printer.say("nothing has changed; skipping the snapshot and rehearsal");
     }
@@ -298,7 +310,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         }
     };
     if detach {
-        context.printer.say(&crate::deploy::follow::status_hint(&app));
+        context.printer.say(&crate::deploy::failures::status_hint(&app));
     }
     submit::finish(&applied, app.as_str(), context)?;
     for warning in applied.app.iter().flat_map(|app| &app.warnings) {
@@ -306,6 +318,20 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     }
     single_host::report_remote(applied.app.as_ref(), &client, context).await?;
     Ok(Outcome::Done)
+}
+
+/// Names the completed services that do not run again, although they would with Docker Compose.
+fn note_skipped(before: &AppDetail, revision: &Revision, plan: &PlanPreview, context: &Context) {
+    for service in exits::completed(before) {
+        let deployment = revision.deployments.get(&service);
+        let is_asked = |it: &Deployment| it.request.as_ref().is_some_and(|it| it.number == 0);
+        let is_skipped = deployment.is_some_and(|it| it.life.is_endless() && !is_asked(it));
+        if is_skipped && !plan.changes_replicas_of(&service) {
+            let message = format!("`{service}` has completed and is unchanged, so it is skipped");
+            let hint = Some(format!("run it again with `muster start {service}`"));
+            submit::show_advice(&Advice { message, hint }, context);
+        }
+    }
 }
 
 /// Pulls images, copies folders from a laptop, prints the changes, and returns the request to apply them. With
@@ -333,11 +359,14 @@ pub(crate) async fn plan_request(
     client: &Client,
     context: &Context,
 ) -> Result<(SubmitRequest, PlanPreview), CliError> {
+    wanted.confirm_data(context).await?;
     let revision = wanted.revision(client, options).await?;
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;
-    folders::send(&wanted, &revision, client, context).await?;
-    let preview = client.plan_project(&revision, &wanted.folder).await?;
+    let copied = folders::send(&wanted, &revision, client, context).await?;
+    let plan = client.plan_project(&revision, &wanted.folder);
+    let mut preview = explained(&context.printer, "registries and hosts to answer", plan).await?;
+    copied.mark(&mut preview);
     let mut source = wanted.source.map(Box::new);
     if let Some(source) = &mut source {
         source.may_complete = options.may_complete;

@@ -5,12 +5,17 @@ mod promote;
 mod protect;
 mod witness;
 
+use std::collections::BTreeSet;
+
 use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use muster_api::{RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
+use muster_model::{AppName, clean_path, is_path_name, relative_to};
 
 /// Manage volumes and folders on all hosts
 ///
@@ -39,7 +44,7 @@ enum VolumeCommand {
     },
     /// Remove all volumes that no container uses and no app needs
     ///
-    /// Volumes that muster did not create are kept.
+    /// Folders such as `./data`, and volumes that muster did not create, are kept.
     Prune {
         /// Only show what would be removed
         #[arg(long)]
@@ -57,7 +62,11 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
     match args.command {
         VolumeCommand::Ls => ls(context).await,
         VolumeCommand::Rm { host, yes, volumes } => {
-            let request = RemoveVolumes { names: volumes, host, ..RemoveVolumes::default() };
+            let mut names = Vec::new();
+            for volume in volumes {
+                names.push(resolve(volume, context).await?);
+            }
+            let request = RemoveVolumes { names, host, ..RemoveVolumes::default() };
             remove(request, yes, context).await
         }
         VolumeCommand::Prune { dry_run, yes } => {
@@ -77,7 +86,37 @@ pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
     }
     // Windows would add a drive to the path of a host.
     let path = if text.starts_with('/') { text.into() } else { std::path::absolute(text)? };
-    Ok(muster_model::clean_path(&path.to_string_lossy()))
+    Ok(clean_path(&path.to_string_lossy()))
+}
+
+/// Returns the name of the volume that stands in for a path such as `./data`. Any other result of [`data_name`] stays as
+/// it is. In a project folder, only the volumes of that project count.
+async fn resolve(name: String, context: &Context) -> Result<String, CliError> {
+    let here = std::env::current_dir()?;
+    let folder = clean_path(&here.to_string_lossy());
+    let Some(path) = relative_to(&name, &folder).filter(|_| is_path_name(&name)) else {
+        return Ok(name);
+    };
+    let path = format!("./{path}");
+    let all = context.client().volumes().await?;
+    let all = || all.hosts.iter().flat_map(|host| &host.volumes);
+    if all().any(|view| view.volume.name == name) {
+        return Ok(name);
+    }
+    let mut found: Vec<&VolumeView> =
+        all().filter(|it| it.folder.as_ref() == Some(&path)).collect();
+    if !found.is_empty() && muster_compose::has_project(&here) {
+        let app = load::app_name(&ProjectArgs::default())?;
+        found.retain(|view| view.volume.app.as_ref() == Some(&app));
+    }
+    let names = BTreeSet::from_iter(found.iter().map(|view| view.volume.name.clone()));
+    if names.len() > 1 {
+        return Err(CliError::user(format!("several apps have a folder `{path}`")).hint(format!(
+            "run the command in the project folder, or name one of {}",
+            show::quoted_list(&names)
+        )));
+    }
+    Ok(names.into_iter().next().unwrap_or(name))
 }
 
 async fn ls(context: &Context) -> CliResult {
@@ -93,10 +132,10 @@ async fn ls(context: &Context) -> CliResult {
         let columns = ["VOLUME", "HOST", "SIZE", "APPS", "STATE"].map(Column::new);
         let row = |(host, view): &(&str, &VolumeView)| {
             vec![
-                printer::line(&view.volume.name),
+                printer::line(view.folder.as_ref().unwrap_or(&view.volume.name)),
                 (*host).to_owned(),
                 view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
-                show::or_dash(&show::list(&view.apps)),
+                show::or_dash(&show::list(&apps(view))),
                 state(view),
             ]
         };
@@ -104,6 +143,11 @@ async fn ls(context: &Context) -> CliResult {
     }
     warn_unresponsive(&context.printer, &all.silent);
     Ok(Outcome::Done)
+}
+
+/// Returns the apps that need a volume. A folder such as `./data` always names its app, as many have one.
+fn apps(view: &VolumeView) -> BTreeSet<&AppName> {
+    view.apps.iter().chain(view.volume.app.iter().filter(|_| view.folder.is_some())).collect()
 }
 
 /// Describes how a volume is used.
@@ -128,9 +172,9 @@ async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> CliResu
     if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
         let reason = kept.kept.as_deref().unwrap_or_default();
         let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
-        let hint = match muster_model::is_path_name(&kept.volume) {
+        let hint = match is_path_name(&kept.volume) {
             true => "if no service needs it, rename or delete it yourself on that host",
-            false => "`muster down -v` removes an app together with its volumes",
+            false => "remove its app first with `muster down`",
         };
         return Err(CliError::user(message).hint(hint));
     }

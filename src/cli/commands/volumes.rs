@@ -39,6 +39,9 @@ struct VolumeRow {
     external: bool,
     services: Vec<ServiceName>,
     hosts: BTreeSet<String>,
+    /// The folder that it stands in for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folder: Option<String>,
     #[serde(skip)]
     labels: Vec<String>,
 }
@@ -74,6 +77,7 @@ pub(crate) async fn run(args: VolumesArgs, global: ProjectArgs, context: &Contex
             driver: volume.driver.clone().unwrap_or_else(|| "local".to_owned()),
             external: volume.external,
             hosts: BTreeSet::new(),
+            folder: revision.folder_of_volume(key),
             labels: labels.collect(),
             services,
         };
@@ -91,7 +95,7 @@ pub(crate) async fn run(args: VolumesArgs, global: ProjectArgs, context: &Contex
     let cells = |row: &VolumeRow| {
         vec![
             row.driver.clone(),
-            printer::line(&row.name),
+            printer::line(row.folder.as_ref().unwrap_or(&row.name)),
             show::or_dash(&show::list(&row.services)),
             show::or_dash(&show::list(&row.hosts)),
         ]

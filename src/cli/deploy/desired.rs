@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::load::TranslatedProject;
-use super::{folders, load, single_host};
+use super::{folder_switch, folders, load, single_host};
 use crate::args::ProjectArgs;
 use crate::errors::{CliError, if_found};
 use crate::{Context, build};
@@ -38,7 +38,7 @@ impl Selection {
 }
 
 /// A translated Compose file, limited to the selected services.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DesiredApp {
     pub(crate) translation: Translation,
     /// See [`muster_api::SubmitRequest::folder`].
@@ -53,6 +53,10 @@ pub(crate) struct DesiredApp {
     pub(crate) source: Option<AppSource>,
     /// Whether it was loaded while no agent was running, and so without stored variables.
     pub(crate) is_offline: bool,
+    /// See [`TranslatedProject::inactive`].
+    pub(crate) inactive: BTreeSet<ServiceName>,
+    /// Whether the user has agreed that services get other data for their folders.
+    pub(crate) may_switch_data: bool,
 }
 
 impl DesiredApp {
@@ -70,7 +74,7 @@ impl DesiredApp {
         let Selection { project, no_deps, services } = selection;
         let stored = load::stored_variables(&context.client()).await?;
         let (is_offline, stored) = (stored.is_none(), stored.unwrap_or_default());
-        let TranslatedProject { mut translation, folder, host, monitored, source } =
+        let TranslatedProject { mut translation, folder, host, monitored, inactive, source } =
             load::translate_project(&global.merge(project), &services, stored, command, context)?;
         if let Some(host) = &host {
             edits::pin_to(host, &mut translation.revision);
@@ -82,7 +86,17 @@ impl DesiredApp {
             translation.revision.jobs.clear();
             translation.builds.retain(|build| names.contains(&ServiceName::new(&build.service)));
         }
-        Ok(Self { translation, folder, selected: services, host, monitored, source, is_offline })
+        Ok(Self {
+            translation,
+            folder,
+            selected: services,
+            host,
+            monitored,
+            source,
+            is_offline,
+            inactive,
+            may_switch_data: false,
+        })
     }
 
     /// Returns the plan without building images, and the images that `up` would build.
@@ -125,11 +139,22 @@ impl DesiredApp {
             single_host::check(host, client).await?;
         }
         let is_partial = !self.selected.is_empty();
-        let current = match is_partial || options.needs_current() {
+        let current = match is_partial || options.needs_current() || !self.inactive.is_empty() {
             false => None,
             true => if_found(client.revision(&self.translation.revision.app).await)?,
         };
         let current = current.filter(|current| current.intent == Intent::Run);
-        Ok(options.revision(&self.translation, current.as_ref(), is_partial)?.into())
+        let mut revision = options.revision(&self.translation, current.as_ref(), is_partial)?;
+        if let Some(current) =
+            current.filter(|it| self.inactive.iter().any(|name| it.deployments.contains_key(name)))
+        {
+            edits::keep_services(&mut revision, &load::edit_revision(&current)?, &self.inactive);
+        }
+        Ok(revision.into())
+    }
+
+    /// See [`folder_switch::confirm`].
+    pub(crate) async fn confirm_data(&self, context: &Context) -> Result<(), CliError> {
+        folder_switch::confirm(self, &context.client(), context).await
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{failure_logs, follow};
+use super::{failure_logs, failures};
 use crate::errors::CliError;
 use crate::ui::show;
 use muster_api::edits::OnExit;
@@ -201,7 +201,7 @@ pub(crate) fn start_error(detail: &AppDetail, app: &AppName) -> Option<CliError>
     let mut failed = failure_logs::failed_replicas(detail).peekable();
     let is_it = detail.failed && failed.peek().is_some();
     (is_it && failed.all(|replica| replica.exit_code.is_none()))
-        .then(|| follow::failure(detail, app))
+        .then(|| failures::failure(detail, app))
 }
 
 /// Returns the services whose containers have all completed. They only run again on request.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::desired::DesiredApp;
-use super::submit;
+use super::{load, submit};
 use crate::Context;
 use crate::copy;
 use crate::errors::CliError;
@@ -28,16 +28,22 @@ const MACOS_XATTRS: &[u8] = b"com.apple.";
 /// A folder and its volume.
 struct FolderVolume<'w> {
     folder: &'w Folder,
+    /// The path as in the Compose file.
+    name: String,
     /// Name of the volume in Docker.
     volume: String,
     /// Whether the cluster has the volume.
     exists: bool,
+    /// Whether the folder itself has changed since the app last did, for example its owner.
+    is_touched: bool,
     stats: FolderStats,
 }
 
 /// Content of a folder.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct FolderStats {
+    /// The folder itself; `None` if it does not exist.
+    own: Option<Stat>,
     files: usize,
     /// Size without holes.
     bytes: u64,
@@ -47,26 +53,35 @@ struct FolderStats {
 
 impl FolderVolume<'_> {
     fn is_copied(&self) -> bool {
-        !self.exists && self.stats.files > 0
+        !self.exists && self.stats.own.is_some()
     }
 
-    /// Returns what happens with the folder, unless it is empty.
+    /// Returns what happens with the folder, if it has anything that users may expect in the container.
     fn advice(&self) -> Option<Advice> {
-        let Self { folder: Folder { path, .. }, volume, exists, stats } = self;
-        let FolderStats { files, bytes, with_xattrs: _ } = stats;
-        let (message, hint) = match exists {
-            true => {
-                let message = format!(
-                    "volume `{volume}` has the data of `{path}`, which is not copied again"
-                );
-                (message, Some("copy individual files with `muster cp`".to_owned()))
+        let Self { folder: Folder { service, .. }, name, stats, .. } = self;
+        let (message, hint) = match (self.exists, stats.files) {
+            (false, 0) => return None,
+            (false, files) => {
+                let size = format!("{}, {}", show::count(files, "file"), show::bytes(stats.bytes));
+                (format!("`{name}` ({size}) is copied once to the cluster"), None)
             }
-            false => {
-                let summary = format!("{}, {}", show::count(*files, "file"), show::bytes(*bytes));
-                (format!("`{path}` ({summary}) is copied once, to volume `{volume}`"), None)
-            }
+            (true, 0) if !self.is_touched => return None,
+            (true, 0) => (
+                format!(
+                    "the cluster has its own `{name}`, whose owner and mode are not copied again"
+                ),
+                Some(format!(
+                    "change them with `muster run --rm -u root --entrypoint chown {service} …`"
+                )),
+            ),
+            (true, _) => (
+                format!("the cluster has its own `{name}`, so this folder is not copied again"),
+                Some(
+                    "copy files with `muster cp`, or add `:ro` if services only read it".to_owned(),
+                ),
+            ),
         };
-        (*files > 0).then_some(Advice { message, hint })
+        Some(Advice { message, hint })
     }
 
     /// Returns what the copy loses, if anything.
@@ -106,7 +121,7 @@ pub(crate) async fn send(
     revision: &SealedRevision,
     client: &Client,
     context: &Context,
-) -> Result<(), CliError> {
+) -> Result<Copied, CliError> {
     let found = find(wanted, revision, client).await?;
     let line = |Advice { message, hint }| match hint {
         Some(hint) => format!("{message}; {hint}"),
@@ -117,18 +132,22 @@ pub(crate) async fn send(
         one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
     }
     let new: Vec<&FolderVolume<'_>> = found.iter().filter(|volume| volume.is_copied()).collect();
+    let copied = Copied(new.iter().map(|one| format!("folder {}", one.name)).collect());
     if new.is_empty() {
-        return Ok(());
+        return Ok(copied);
     }
-    let preview = client.plan_project(revision, &wanted.folder).await?;
-    submit::check_refusals(&preview)?;
-    for FolderVolume { folder, volume, .. } in new {
+    submit::check_refusals(&client.plan_project(revision, &wanted.folder).await?)?;
+    // A replica that waits for a dependency has no host yet.
+    let mut at_once = load::edit_revision(revision)?;
+    at_once.deployments.values_mut().for_each(|deployment| deployment.depends_on.clear());
+    let preview = client.plan_project(&at_once.into(), &wanted.folder).await?;
+    for FolderVolume { folder, volume, stats, .. } in new {
         let host = match host_of(&preview, folder) {
             Some(host) => host,
             None => client.status().await?.name,
         };
         let path = Path::new(&folder.path);
-        let stat = Stat::of(&fs::metadata(path).map_err(|error| read_error(path, &error))?);
+        let stat = stats.own.unwrap_or_default();
         let request = FillVolume {
             app: revision.app.clone(),
             key: folder.volume.clone(),
@@ -140,7 +159,19 @@ pub(crate) async fn send(
         };
         copy::fill(context, client, path, &request).await?;
     }
-    Ok(())
+    Ok(copied)
+}
+
+/// The subjects that a plan has for the folders that [`send`] has copied.
+pub(crate) struct Copied(Vec<String>);
+
+impl Copied {
+    /// Corrects a later plan, which takes their volumes for older data.
+    pub(crate) fn mark(&self, preview: &mut PlanPreview) {
+        for change in preview.changes.iter_mut().filter(|it| self.0.contains(&it.subject)) {
+            "copied from this machine".clone_into(&mut change.reason);
+        }
+    }
 }
 
 /// Returns the host where a service that mounts the folder will run.
@@ -182,7 +213,10 @@ async fn find<'w>(
         let measured = tokio::task::spawn_blocking(move || scan(&path)).await;
         let stats =
             measured.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))?;
-        let one = FolderVolume { folder, volume, exists, stats };
+        let name = revision.folder_of_volume(&folder.volume).unwrap_or_else(|| folder.path.clone());
+        let since = current.as_ref().map_or(0, |current| current.origin.at.0);
+        let is_touched = stats.own.is_some_and(|own| own.ctime > since);
+        let one = FolderVolume { folder, name, volume, exists, is_touched, stats };
         if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
             let message = format!(
                 "host `{}` is not responding and may already have the data of `{}`",
@@ -214,6 +248,7 @@ fn scan(folder: &Path) -> Result<FolderStats, CliError> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             about => about.map_err(failed)?,
         };
+        content.own.get_or_insert_with(|| Stat::of(&metadata));
         if has_xattrs(&path, &mut names).map_err(failed)? {
             content.with_xattrs.get_or_insert_with(|| (0, shown.clone())).0 += 1;
         }
@@ -252,9 +287,13 @@ mod tests {
         let at = |name: &str| folder.path().join(name);
         assert_eq!(scan(&at("missing")), Ok(FolderStats::default()));
         fs::create_dir(at("inner")).expect("the folder is ours");
-        assert_eq!(scan(folder.path()), Ok(FolderStats::default()));
+        let own = || Some(Stat::of(&fs::metadata(folder.path()).expect("the folder is ours")));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { own: own(), ..FolderStats::default() }));
         fs::write(at("inner/file"), "text").expect("the folder is ours");
-        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 4, with_xattrs: None }));
+        assert_eq!(
+            scan(folder.path()),
+            Ok(FolderStats { own: own(), files: 1, bytes: 4, with_xattrs: None })
+        );
     }
 
     #[test]
@@ -266,6 +305,7 @@ mod tests {
             rustix::fs::setxattr(path, "user.key", b"", rustix::fs::XattrFlags::empty()).unwrap();
         }
         let with_xattrs = Some((2, folder.path().to_owned()));
-        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 0, with_xattrs }));
+        let own = Some(Stat::of(&fs::metadata(folder.path()).unwrap()));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { own, files: 1, bytes: 0, with_xattrs }));
     }
 }

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::failure_logs::{self, failure_logs};
+use super::closed_ports;
+use super::failure_logs::with_logs;
+use super::failures::{failure, rollout_error, stall_error, status_hint, with_unready};
 use super::start_tracker::StartTracker;
 use super::volume_users::VolumeUsers;
 use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind};
-use crate::ui::progress::describe;
 use crate::ui::progress_bars::Bars;
 use crate::ui::show;
+use crate::ui::slow::SILENCE_MAX;
 use muster_api::client::{Client, ClientError};
 use muster_api::{
-    AppDetail, AppProgress, AppSummary, ReplicaView, RevisionView, ServiceView, SnapshotStatus,
-    Submitted,
+    AppDetail, AppProgress, AppSummary, ReplicaView, RevisionView, SnapshotStatus, Submitted,
 };
 use muster_model::{
     AUTOMATIC_SUFFIX, AppName, Intent, PROTECT_COMMAND, ServiceName, SnapshotStage, Stage,
@@ -35,6 +36,11 @@ const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// provide.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The age of a replica depends on the clock of its host.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
+/// Interval between reminders of what a command is waiting for.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
 /// When an app has reached its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Until<'a> {
@@ -50,6 +56,17 @@ pub(crate) enum Until<'a> {
     Removed,
     /// The replicas that use some volumes are running, and have proven stable.
     Using(&'a VolumeUsers),
+}
+
+impl Until<'_> {
+    /// Returns the age up to which replicas have to listen, for a command that has waited this long.
+    fn listeners(self, waited: Duration) -> Option<Duration> {
+        match self {
+            Self::Serving(_) | Self::Ready => Some(Duration::MAX),
+            Self::Settled | Self::Using(_) => Some(waited + CLOCK_TOLERANCE),
+            Self::Started | Self::Removed => None,
+        }
+    }
 }
 
 /// What to wait for.
@@ -114,15 +131,18 @@ pub(crate) async fn follow(
     let mut last_heard = Instant::now();
     let mut last: Option<AppDetail> = None;
     let mut moved = Instant::now();
+    let mut reminder = moved + SILENCE_MAX;
     let mut submitted = goal.submitted.clone();
     let (mut announced, mut is_undone) = (false, false);
     let mut start = (goal.until == Until::Started).then(StartTracker::default);
+    let mut silent = Vec::new();
     let mut updates = AppProgress::new(client, goal.app);
     let result = loop {
         let mut connection_error = None;
         match updates.next().await {
             Ok(mut detail) => {
                 last_heard = Instant::now();
+                silent.clear();
                 if let Until::Using(users) = goal.until {
                     detail.replicas.retain(|replica| users.includes(replica));
                 }
@@ -132,6 +152,7 @@ pub(crate) async fn follow(
                 }
                 if last.as_ref().is_none_or(|last| has_progressed(last, &detail)) {
                     moved = Instant::now();
+                    reminder = moved + SILENCE_MAX;
                 }
                 if has_revision(&detail, goal)
                     && detail.summary.revision != submitted.revision
@@ -142,6 +163,11 @@ pub(crate) async fn follow(
                 }
                 let goal = &Goal { submitted: &submitted, ..*goal };
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
+                if let (Some(Ok(())), Some(age)) = (&end, goal.until.listeners(started.elapsed())) {
+                    let is_known = !closed_ports::may_be_outdated(&detail, started.elapsed());
+                    end = closed_ports::result(&detail, age).filter(|_| is_known);
+                    silent = closed_ports::complaints(&detail, age);
+                }
                 if end.is_none()
                     && !announced
                     && (matches!(goal.until, Until::Ready | Until::Settled | Until::Using(_))
@@ -179,27 +205,32 @@ pub(crate) async fn follow(
                 break Err(CliError { kind: Kind::Cluster, ..error });
             }
         }
+        if Instant::now() >= reminder {
+            reminder = Instant::now() + REMINDER_INTERVAL;
+            match (&connection_error, last.as_ref().filter(|last| has_revision(last, goal))) {
+                (Some(error), _) => context.printer.say(&format!("retrying: {error}")),
+                (None, Some(detail)) => progress.remind(detail),
+                (None, None) => context.printer.say("still waiting for the revision to arrive"),
+            }
+            for ErrorMessage { message, .. } in &silent {
+                context.printer.say(&format!("still waiting: {message}"));
+            }
+        }
         if let Some(limit) = goal.timeout.filter(|limit| started.elapsed() >= *limit) {
             if let Some(error) = connection_error {
                 context.printer.warn(&error.to_string());
             }
-            break Err(timeout_error(goal.app, limit));
+            let mut error = with_unready(timeout_error(goal.app, limit), last.as_ref());
+            error.complaints.splice(0..0, silent);
+            break Err(error);
         }
     };
     progress.finish(last.as_ref());
     match (result, &last) {
         (Ok(()), Some(detail)) if is_undone => Err(undone_error(detail)),
-        (Err(error), Some(detail)) if detail.failed => {
-            let excerpt = failure_logs(client, detail).await;
-            Err(CliError { excerpt, ..error })
-        }
+        (Err(error), Some(detail)) => Err(with_logs(error, client, detail).await),
         (result, _) => result.map(|()| last),
     }
-}
-
-/// Returns how to check an app later.
-pub(crate) fn status_hint(app: &AppName) -> String {
-    format!("the operation continues in the background; check with `muster ps -p {app}`")
 }
 
 /// Returns the command of the next revision if agents have made all later ones: to apply `volume protect`, for example to
@@ -300,36 +331,6 @@ fn is_paused(detail: &AppDetail) -> bool {
     rollouts.any(|rollout| matches!(rollout.stage, Stage::Paused | Stage::RollbackPaused))
 }
 
-/// Returns an error for updates that failed, once nothing changes any more.
-fn rollout_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
-    let has_ended =
-        |service: &&ServiceView| match service.rollout.as_ref().map(|rollout| rollout.stage) {
-            Some(Stage::Paused | Stage::RollbackPaused | Stage::RolledBack) => true,
-            Some(Stage::Rolling | Stage::Canary | Stage::RollingBack) | None => false,
-        };
-    let moves =
-        |service: &ServiceView| service.rollout.as_ref().is_some_and(|r| r.stage.is_moving());
-    if detail.services.iter().any(moves) {
-        return None;
-    }
-    let finished = detail.services.iter().filter(has_ended);
-    let complaints: Vec<ErrorMessage> = finished
-        .filter_map(|service| {
-            let hint = format!("check its output with `muster logs -p {app} {}`", service.service);
-            Some(ErrorMessage { message: show::rollout(service)?, hint: Some(hint) })
-        })
-        .collect();
-    let error = CliError { kind: Kind::User, complaints, excerpt: None };
-    (!error.complaints.is_empty()).then_some(error)
-}
-
-/// Returns an app's failures, which may have happened after the last command returned.
-pub(crate) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
-    let app = &detail.summary.app;
-    let error = rollout_error(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
-    error.into_iter().flat_map(|error| error.complaints).map(|message| message.message).collect()
-}
-
 /// Returns true if a replica or an update has changed.
 pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
     let state = |replica: &ReplicaView| {
@@ -343,49 +344,6 @@ pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
     before.summary.sequence != now.summary.sequence
         || all(before) != all(now)
         || stages(before) != stages(now)
-}
-
-/// Returns an error if replicas wait for something that the cluster cannot provide.
-pub(crate) fn stall_error(detail: &AppDetail) -> Option<CliError> {
-    let stuck = detail.replicas.iter().filter(|replica| replica.stuck);
-    let mut complaints: Vec<ErrorMessage> = stuck
-        .map(|replica| {
-            let reason = replica.reason.as_deref().unwrap_or("it waits");
-            let name = show::replica_name(replica);
-            ErrorMessage { message: format!("replica `{name}` cannot run: {reason}"), hint: None }
-        })
-        .collect();
-    complaints.last_mut()?.hint = Some(
-        "check the hosts with `muster nodes`; the replicas start as soon as there is room or the \
-         host is back"
-            .to_owned(),
-    );
-    Some(CliError { kind: Kind::Cluster, complaints, excerpt: None })
-}
-
-/// Returns the error for an app with replicas that failed or keep failing.
-pub(crate) fn failure(detail: &AppDetail, app: &AppName) -> CliError {
-    failure_of(failure_logs::failed_replicas(detail), app)
-}
-
-/// Returns the error for these replicas.
-pub(crate) fn failure_of<'r>(
-    replicas: impl Iterator<Item = &'r ReplicaView>,
-    app: &AppName,
-) -> CliError {
-    let complaints: Vec<ErrorMessage> = replicas
-        .map(|replica| {
-            let service = &replica.replica.service;
-            ErrorMessage {
-                message: format!("replica `{}` {}", show::replica_name(replica), describe(replica)),
-                hint: Some(format!("check its output with `muster logs -p {app} {service}`")),
-            }
-        })
-        .collect();
-    if complaints.is_empty() {
-        return CliError::user(format!("app `{app}` failed")).hint(status_hint(app));
-    }
-    CliError { kind: Kind::User, complaints, excerpt: None }
 }
 
 /// Returns the error for an app that disappeared while a command was waiting for it.

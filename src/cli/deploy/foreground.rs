@@ -317,7 +317,7 @@ impl<'c> AppWatcher<'c> {
             self.last_progress = Instant::now();
         }
         let waits = self.last_progress.elapsed() >= follow::STALL_TIMEOUT;
-        let stuck = if waits { follow::stall_error(detail) } else { None };
+        let stuck = if waits { crate::deploy::failures::stall_error(detail) } else { None };
         match exits::start_error(detail, &self.app).or(stuck) {
             Some(error) => Err(error),
             None => self.check_timeout(),

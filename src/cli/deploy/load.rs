@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::local_paths::reject_local_data;
 use super::single_host;
 use crate::Context;
 use crate::args::{ProjectArgs, now};
@@ -11,9 +12,7 @@ use muster_api::client::{Client, ClientError};
 use muster_api::{ErrorKind, edits, secret_sources};
 use muster_compose::secrets::{Keys, SecretSources, first_secret};
 use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
-use muster_model::{
-    AppName, AppSource, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
-};
+use muster_model::{AppName, AppSource, HostId, Revision, SealedRevision, ServiceName};
 use muster_translate::{LocationIndex, Note, Translation, Verdict, source};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
@@ -48,6 +47,31 @@ pub(crate) fn project_name(args: &ProjectArgs) -> Result<AppName, CliError> {
             .ok_or_else(|| load_error(&failed))?,
     };
     Ok(AppName::new(name))
+}
+
+/// Returns true if there is a Compose file with this service. With `-p`, commands also work without a file.
+///
+/// # Errors
+///
+/// If there is a file that cannot be loaded.
+pub(crate) async fn has_service(
+    args: &ProjectArgs,
+    service: &str,
+    client: &Client,
+) -> Result<bool, CliError> {
+    let options = options(args)?;
+    let start = options.working_directory.join(options.project_directory.unwrap_or_default());
+    let has_file = !options.files.is_empty()
+        || options.environment.contains_key("COMPOSE_FILE")
+        || start.ancestors().any(muster_compose::has_project);
+    let is_named =
+        options.project_name.is_some() || options.environment.contains_key("COMPOSE_PROJECT_NAME");
+    if is_named && !has_file {
+        return Ok(false);
+    }
+    let stored = stored_variables(client).await?.unwrap_or_default();
+    let loaded = load_with_stored(args, &[service.to_owned()], stored, None)?;
+    Ok(loaded.project.services.contains_key(service))
 }
 
 /// Asks the cluster for the names of its stored variables. Returns `None` if no agent is running.
@@ -254,6 +278,8 @@ pub(crate) struct TranslatedProject {
     pub(crate) host: Option<String>,
     /// Services for which the file says how updates are judged.
     pub(crate) monitored: BTreeSet<ServiceName>,
+    /// Services whose profiles are not enabled. They keep running, as with Docker Compose, unless Git decides.
+    pub(crate) inactive: BTreeSet<ServiceName>,
     /// The files for the cluster to keep; `None` if Git has them.
     pub(crate) source: Option<AppSource>,
 }
@@ -298,7 +324,9 @@ pub(crate) fn translate_project(
         let monitored = monitored_services(&loaded);
         let capture = || source::capture(&options, &loaded.project, &translation, origin.remote);
         let source = args.rest.checkout.is_none().then(capture);
-        return Ok(TranslatedProject { translation, folder, host, monitored, source });
+        let inactive = loaded.project.disabled_services.keys().filter(|_| source.is_some());
+        let inactive = inactive.map(ServiceName::new).collect();
+        return Ok(TranslatedProject { translation, folder, host, monitored, inactive, source });
     }
     let complaints = translation.refusals.iter().map(|note| ErrorMessage {
         message: format!(
@@ -328,46 +356,6 @@ fn monitored_services(loaded: &Loaded) -> BTreeSet<ServiceName> {
             || service.other.contains_key("x-rollout")
     });
     services.map(|(name, _)| ServiceName::new(name)).collect()
-}
-
-/// Refuses services that need files or volumes of this machine. With a context, this machine is not
-/// a host of the cluster.
-fn reject_local_data(revision: &Revision, context: &str) -> Result<(), CliError> {
-    let mut complaints = Vec::new();
-    for (service, deployment) in revision.all_deployments() {
-        let external = |key: &str| revision.volumes.get(key).is_some_and(|spec| spec.external);
-        let volumes = deployment.volumes().into_iter().filter(|key| external(key));
-        let volumes = volumes.map(|key| format!("uses the external volume `{key}`"));
-        let binds = deployment.mounts().filter_map(|mount| match &mount.source {
-            // Hosts may have a path that this machine does not have.
-            MountSource::Bind { path, .. } if !is_os_path(path) && is_data(path) => {
-                Some(format!("mounts `{path}`"))
-            }
-            MountSource::Bind { .. }
-            | MountSource::Volume { .. }
-            | MountSource::Tmpfs { .. }
-            | MountSource::Anonymous => None,
-        });
-        complaints.extend(binds.chain(volumes).map(|message| {
-            ErrorMessage {
-                message: format!(
-                    "service `{service}` {message}, which context `{context}` does not have"
-                ),
-                hint: Some(
-                    "run this on the host that has it, or use a volume from the file or `configs`"
-                        .to_owned(),
-                ),
-            }
-        }));
-    }
-    if complaints.is_empty() {
-        return Ok(());
-    }
-    Err(CliError { kind: Kind::User, complaints, excerpt: None })
-}
-
-fn is_data(path: &str) -> bool {
-    std::fs::metadata(path).is_ok_and(|found| found.is_dir() || found.is_file())
 }
 
 fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {

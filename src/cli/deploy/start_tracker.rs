@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::follow::failure_of;
+use super::failures::failure_of;
 use crate::errors::CliError;
 use muster_api::{AppDetail, ReplicaView};
 use muster_model::{AppName, Health, Phase, ReplicaId};

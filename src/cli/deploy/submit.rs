@@ -4,12 +4,14 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::follow::{Goal, Until, await_revision, follow, status_hint};
+use super::failures::status_hint;
+use super::follow::{Goal, Until, await_revision, follow};
 use crate::Context;
 use crate::compose_cli::drop_in::Dialect;
 use crate::errors::{CliError, CliResult, ErrorMessage, Kind, Outcome};
 use crate::ui::printer::{self, Paint};
 use crate::ui::show;
+use crate::ui::slow::explained;
 use muster_api::client::Client;
 use muster_api::{Advice, AppDetail, Change, PlanPreview, SubmitRequest, Submitted};
 use muster_model::Intent;
@@ -195,7 +197,8 @@ pub(crate) async fn submit(
 ) -> Result<Submitted, CliError> {
     let hint = status_hint(&request.revision.app);
     context.set_interrupt_hint(format!("it may have been submitted; {hint}"));
-    let submitted = client.submit(request).await?;
+    let what = "the cluster to store the change";
+    let submitted = explained(&context.printer, what, client.submit(request)).await?;
     context.set_interrupt_hint(hint);
     if submitted.changed {
         report_stored(&submitted, context);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::failure_logs;
-use super::follow::{Until, failure_of, follow_current, status_hint};
+use super::failures::{failure_of, status_hint};
+use super::follow::{Until, follow_current};
 use crate::errors::CliError;
 use crate::{Context, args};
 use muster_api::{AppDetail, ReplicaView};

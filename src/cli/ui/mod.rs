@@ -13,5 +13,6 @@ pub(crate) mod progress_bars;
 pub(crate) mod progress_line;
 pub(crate) mod reconnect;
 pub(crate) mod show;
+pub(crate) mod slow;
 pub(crate) mod terminal;
 pub(crate) mod text_file;

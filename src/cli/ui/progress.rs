@@ -209,7 +209,7 @@ pub(crate) fn describe(replica: &ReplicaView) -> String {
     if replica.phase == Some(Phase::Pulling) {
         message = format!("{message} {}", replica.image);
     }
-    if !replica.current && replica.ready {
+    if !replica.current && replica.ready && replica.reason.is_none() {
         message.push_str(", being removed");
     }
     match &replica.reason {

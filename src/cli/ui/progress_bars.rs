@@ -44,6 +44,14 @@ impl<'p> Bars<'p> {
         }
     }
 
+    /// Says what is still pending, unless the progress bars show it.
+    pub(crate) fn remind(&self, detail: &AppDetail) {
+        let pending = lines(detail).into_iter().filter(|line| line.status != Status::Succeeded);
+        for Line { service, message, .. } in pending.filter(|_| !self.printer.can_move()) {
+            self.printer.say(&format!("still waiting for `{service}`: {message}"));
+        }
+    }
+
     /// Replaces the progress bars with normal text.
     pub(crate) fn finish(self, last: Option<&AppDetail>) {
         if !self.printer.can_move() {
@@ -256,7 +264,8 @@ impl Blocker {
 
 /// Describes an update. `is_idle` means that nothing is changing.
 fn describe_update(rollout: &RolloutView, is_idle: bool) -> String {
-    let RolloutView { stage, from: _, updated, total, failed: _, reason } = rollout;
+    let RolloutView { stage, from: _, updated, total, failed: _, reason, failed_container: _ } =
+        rollout;
     let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     match stage {
         Stage::Rolling if is_idle && updated == total => {
@@ -316,6 +325,7 @@ mod tests {
                 updated,
                 total: 3,
                 failed: 0,
+                failed_container: None,
                 reason: Some(reason.to_owned()).filter(|reason| !reason.is_empty()),
             }),
             ..samples::service("web", 3)

@@ -8,7 +8,9 @@ use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
 
 use super::printer::{self, Paint};
 use muster_api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceView};
-use muster_model::{Health, Liveness, Phase, PortMode, PublishedPort, ReplicaId, Stage};
+use muster_model::{
+    AppName, Health, Liveness, Phase, PortMode, PublishedPort, ReplicaId, Stage, folder_of_key,
+};
 
 /// Space between two columns.
 const COLUMN_GAP: u16 = 3;
@@ -214,7 +216,7 @@ fn ready(service: &ServiceView) -> String {
 /// Describes the update of a service, or returns `None` if there is none.
 pub(crate) fn rollout(service: &ServiceView) -> Option<String> {
     let name = &service.service;
-    let RolloutView { stage, from, updated, total, failed: _, reason } =
+    let RolloutView { stage, from, updated, total, failed: _, reason, failed_container: _ } =
         service.rollout.as_ref()?;
     let to = from.map(|from| format!(" to revision {from}")).unwrap_or_default();
     let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -301,6 +303,7 @@ pub(crate) fn phase(replica: &ReplicaView) -> String {
         Phase::Stopping => "stopping".to_owned(),
         Phase::Completed => "completed".to_owned(),
         Phase::Failed => "failed".to_owned(),
+        Phase::Backoff if replica.restarts == 0 => "restarting".to_owned(),
         Phase::Backoff => format!("restarting ({})", times(replica.restarts)),
     }
 }
@@ -421,6 +424,16 @@ pub(crate) fn elapsed(time: std::time::Duration) -> String {
         return format!("{:.1} s", time.as_secs_f64());
     }
     format!("{} min {} s", seconds / 60, seconds % 60)
+}
+
+/// Returns the name of a volume in a backup, or the folder such as `./data` that it stands in for.
+pub(crate) fn backed_up_volume<'a>(
+    name: &str,
+    apps: impl IntoIterator<Item = &'a AppName>,
+) -> String {
+    let folder = |app: &AppName| folder_of_key(name.strip_prefix(app.as_str())?.strip_prefix('_')?);
+    let mut folders = apps.into_iter().filter_map(folder);
+    folders.find(|folder| folder.starts_with("./")).unwrap_or_else(|| printer::line(name))
 }
 
 #[cfg(test)]

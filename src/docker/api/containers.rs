@@ -5,6 +5,7 @@ pub(super) mod convert;
 mod create;
 pub(super) mod devices;
 pub(super) mod freezer;
+mod health;
 pub(super) mod mounts;
 pub(super) mod names;
 pub(super) mod observe;

@@ -257,6 +257,7 @@ impl FakeHost {
             files: container.files.clone(),
             state: container.process.state(now),
             health: container.process.health(now),
+            check: None,
             addresses: if is_running { container.addresses.clone() } else { BTreeMap::new() },
             image: request.spec.image.clone(),
             started: container.process.started(now),

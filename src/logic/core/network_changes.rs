@@ -196,6 +196,7 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         request: _,
         own_data: _,
         past,
+        pull: _,
     } = status;
     let state = (*phase == Phase::Running, *ready, has_started(status));
     let answers = (*health == Health::Healthy, *restarts == 0);

@@ -12,17 +12,17 @@ use crate::autoscale::vertical::size_spec;
 use crate::catalog;
 use crate::host::health::awaited_ports;
 use crate::host::operation::{Failure, Observation, RunReplica};
-use crate::host::{Desired, Due, KnownApp, usual_name};
+use crate::host::{Desired, Due, KnownApp, NextImages, usual_name};
 use crate::network::names::replica_name;
 use crate::plan::gang::environment;
-use crate::plan::targets::spec_of;
+use crate::plan::targets::{pod_containers, spec_of};
 use crate::view::ClusterView;
 use crate::volumes::standby::work::{continues, incoming_takeover};
 use crate::volumes::{moves, planned_data, planned_revision};
 use muster_model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
-    NetworkBlock, NetworkName, Phase, Plan, ReplicaId, SealedRevision, ServiceName, Step,
-    StoreWrite, VolumeSpec,
+    NetworkBlock, NetworkName, Phase, Plan, ReplicaId, RolloutOrder, SealedRevision, ServiceName,
+    Step, StoreWrite, VolumeSpec,
 };
 
 /// Returns the replicas assigned to this host in all plans, with their deployments.
@@ -59,6 +59,8 @@ pub(super) fn desired<'a>(view: &ClusterView<'a>) -> Vec<Desired<'a>> {
                 size,
                 capacity,
                 ports,
+                served_ports: served_ports(plan, revision, assignment),
+                next: next_images(view, assignment),
                 undecided,
                 hold: plan.held.get(service).copied().filter(|_| !is_run),
                 request: request(plan, &assignment.replica).filter(|_| !is_run),
@@ -67,6 +69,27 @@ pub(super) fn desired<'a>(view: &ClusterView<'a>) -> Vec<Desired<'a>> {
         }
     }
     desired
+}
+
+/// Returns the ports that a new replica has to open because the old version did, unless a user has forced the update.
+/// In a pod, it is unknown which container listened.
+fn served_ports(plan: &Plan, revision: &SealedRevision, assignment: &Assignment) -> BTreeSet<u16> {
+    let service = &assignment.replica.service;
+    let rollout = plan.rollouts.get(service).filter(|rollout| {
+        let order = revision.deployments.get(service).and_then(|deployment| deployment.order);
+        rollout.spec_hash == assignment.spec_hash
+            && order != Some(RolloutOrder::Force)
+            && revision.companions(service).is_empty()
+    });
+    rollout.map(|rollout| rollout.from.ports.clone()).unwrap_or_default()
+}
+
+/// Returns the images to fetch before a replica is replaced. A leader fetches those of its pod.
+fn next_images<'a>(view: &ClusterView<'a>, assignment: &Assignment) -> Option<NextImages<'a>> {
+    let ReplicaId { app, service, .. } = &assignment.replica;
+    let next = view.state.revision(app, assignment.pulls.as_ref()?)?;
+    let containers = pod_containers(next, service).collect();
+    (next.leader(service) == service).then(|| NextImages { revision: next.id(), containers })
 }
 
 /// Returns the current request to the container of a replica.

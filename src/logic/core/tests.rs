@@ -52,6 +52,7 @@ fn container() -> Container {
         files: None,
         state: ContainerState::Running,
         health: Health::None,
+        check: None,
         addresses: BTreeMap::new(),
         image: String::new(),
         started: 0,

@@ -64,7 +64,12 @@ pub fn is_local(container: &ContainerSpec) -> bool {
 
 /// Returns true if muster has built the image of a container.
 pub(super) fn is_built(container: &ContainerSpec) -> bool {
-    split_tag(&normal_reference(&container.image)).1.starts_with(BUILT_TAG_PREFIX)
+    is_built_image(&container.image)
+}
+
+/// Returns true for the reference of an image that muster has built. No registry has it.
+pub fn is_built_image(reference: &str) -> bool {
+    split_tag(&normal_reference(reference)).1.starts_with(BUILT_TAG_PREFIX)
 }
 
 /// Returns the reference under which a registry may have an image. For a pinned version, its tag proves nothing.

@@ -111,7 +111,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the first dependency that the update of a deployment waits for: one that has to complete, such as a new
-    /// migration, or one with `restart: true` that is being updated, so that the deployment is only replaced once.
+    /// migration; one that has to be healthy, and whose update has no ready replica yet; or one with `restart: true` that
+    /// is being updated, so that the deployment is only replaced once.
     pub(super) fn blocking_dependency(&self, deployment: &Deployment) -> Option<Waiting> {
         let mut completing = deployment.depends_on.clone();
         completing.retain(|service, dependency| {
@@ -121,9 +122,14 @@ impl<'a> Planner<'a> {
         if let Some(waiting) = self.unmet(&completing, None) {
             return Some(waiting);
         }
-        let mut followed =
-            deployment.depends_on.iter().filter(|(_, dependency)| dependency.restart);
-        let (service, _) = followed.find(|(service, _)| self.is_updating(service))?;
+        let is_back = |service: &ServiceName| {
+            let target = self.targets.get(service).map(|target| target.spec_hash);
+            self.of_service(service).any(|a| target == Some(&a.spec_hash) && self.view.is_up(a))
+        };
+        let (service, _) = deployment.depends_on.iter().find(|(service, dependency)| {
+            let needs_health = dependency.condition == Condition::Healthy && dependency.required;
+            self.is_updating(service) && (dependency.restart || needs_health && !is_back(service))
+        })?;
         let until = "has been updated".to_owned();
         Some(Waiting::Dependency { service: service.clone(), until, over_limit: false })
     }

@@ -135,6 +135,7 @@ impl<'a> Planner<'a> {
             follows: self.dependency_specs(&target.deployment),
             failed: false,
             reload: None,
+            pulls: None,
         };
         self.assignments.insert(replica.clone(), assignment);
     }

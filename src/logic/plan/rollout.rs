@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::Planner;
 use super::reload::{has_current_files, reload_monitor_period};
 use super::rollout_health::cap;
-use super::targets::Target;
+use super::targets::{Target, pod_containers};
 use crate::host::backoff::STABLE_PERIOD;
 use crate::placement::hardware::device_paths;
 use muster_model::{
@@ -26,6 +26,7 @@ pub(super) const MONITOR_PERIOD: Duration = Duration::from_secs(3);
 impl<'a> Planner<'a> {
     /// Replaces replicas with an outdated spec, a few at a time.
     pub(super) fn update(&mut self) {
+        self.assignments.values_mut().for_each(|assignment| assignment.pulls = None);
         for (service, target) in self.targets {
             self.mark_outdated(service);
             let assignments = self.of_service(service);
@@ -78,7 +79,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Replaces a replica if another one with the new spec is allowed. A replica that only moves keeps its spec.
-    /// Returns whether it was replaced.
+    /// Returns whether it was its turn.
     fn try_replace(
         &mut self,
         old: &Assignment,
@@ -96,10 +97,45 @@ impl<'a> Planner<'a> {
             return false;
         }
         *budget -= 1;
-        if self.stale.contains(&old.replica) || !self.reload(old, target) {
+        if self.stale.contains(&old.replica) {
             self.replace(old, target);
+        } else if !self.reload(old, target) {
+            self.pull_and_replace(old, target);
         }
         true
+    }
+
+    /// Replaces a replica. One that has to stop first keeps running until its host has the new images.
+    fn pull_and_replace(&mut self, old: &Assignment, target: &'a Target<'a>) {
+        if !self.needs_pull(old, target) {
+            return self.replace(old, target);
+        }
+        let old = Assignment { pulls: Some(target.revision.id().clone()), ..old.clone() };
+        match self.view.pull_status(&old).is_some_and(|pull| pull.done) {
+            true => self.replace(&old, target),
+            false => drop(self.assignments.insert(old.replica.clone(), old)),
+        }
+    }
+
+    /// Returns true if a running replica would be down while its host fetches other images.
+    fn needs_pull(&self, old: &Assignment, target: &Target<'_>) -> bool {
+        let runs = self.view.status(old).is_some_and(|status| status.phase == Phase::Running);
+        let can_pull = self
+            .view
+            .hosts
+            .get(&old.host)
+            .is_some_and(|host| host.facts.pulls_first && host.liveness == Liveness::Alive);
+        let deployment = &target.deployment;
+        let may_overlap = self.starts_first(old, target)
+            && !self.has_anonymous_volumes(old)
+            && !has_host_ports(deployment)
+            && old.devices.is_empty();
+        let images = |revision| -> Vec<_> {
+            let containers = pod_containers(revision, &old.replica.service);
+            containers.map(|container| (&container.image, container.image_pin())).collect()
+        };
+        let own = || self.view.state.revision(self.app, &old.revision);
+        runs && can_pull && !may_overlap && own().map(images) != Some(images(target.revision))
     }
 
     /// Returns how many more replicas may get the new spec: limited for a canary, and none while a decision by a user
@@ -148,7 +184,8 @@ impl<'a> Planner<'a> {
         rollout.is_some_and(|rollout| rollout.failed.contains_key(&assignment.replica.index))
     }
 
-    fn replace(&mut self, old: &Assignment, target: &'a Target<'a>) {
+    /// Returns true if a replica keeps running while its successor starts, wherever that is placed.
+    fn starts_first(&self, old: &Assignment, target: &Target<'_>) -> bool {
         let deployment = &target.deployment;
         let pinned = match deployment.replicas {
             Replicas::Count(_) => !self.pins_for(&old.replica, target).is_empty(),
@@ -164,7 +201,12 @@ impl<'a> Planner<'a> {
         let start_first = start_first && !deployment.container.has_static_lan_address();
         let start_first = start_first && !target.is_single_writer(old.replica.index);
         let is_fallback = self.view.is_up(old) || self.may_recover(old, target);
-        let start_first = is_fallback && !pinned && start_first;
+        is_fallback && !pinned && start_first
+    }
+
+    fn replace(&mut self, old: &Assignment, target: &'a Target<'a>) {
+        let deployment = &target.deployment;
+        let start_first = self.starts_first(old, target);
         self.assignments.remove(&old.replica);
         self.load.remove(&old.host, &old.replica, deployment, &old.devices);
         // In parallel with its old copy, it needs other devices. If none are free, it stops first and reuses them.
@@ -199,6 +241,7 @@ impl<'a> Planner<'a> {
         let has_come_up = self.view.status(old).is_some_and(|status| {
             status.phase == Phase::Running
                 && status.held.is_none()
+                && !status.past.never_ready
                 && (status.ready || status.health == Health::Unhealthy)
         });
         let mut copies = self.previous.into_iter().flat_map(|plan| plan.of_replica(&old.replica));
@@ -217,8 +260,7 @@ impl<'a> Planner<'a> {
         let new = self.assignments.get(&old.replica).filter(|new| new.host == old.host);
         let Some(new) = new else { return false };
         let of_old: BTreeSet<&String> = old.devices.iter().flatten().collect();
-        deployment.ports.iter().any(|port| port.mode == PortMode::Host)
-            || new.devices.iter().flatten().any(|id| of_old.contains(id))
+        has_host_ports(deployment) || new.devices.iter().flatten().any(|id| of_old.contains(id))
     }
 
     /// Removes an old copy once its successor is healthy. It stays if there is no successor, or while another new
@@ -315,6 +357,10 @@ impl<'a> Planner<'a> {
         self.replan_after(left);
         false
     }
+}
+
+fn has_host_ports(deployment: &Deployment) -> bool {
+    deployment.ports.iter().any(|port| port.mode == PortMode::Host)
 }
 
 #[cfg(test)]

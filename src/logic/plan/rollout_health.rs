@@ -11,8 +11,8 @@ use super::reload::{has_current_files, reload_monitor_period};
 use crate::host::backoff::stable_period;
 use crate::view::ClusterView;
 use muster_model::{
-    Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, ReplicaStatus,
-    Rollout, RolloutOrder, SealedRevision, ServiceName, Stage, UpdatePolicy,
+    Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, PullStatus,
+    ReplicaStatus, Rollout, RolloutOrder, SealedRevision, ServiceName, Stage, UpdatePolicy,
 };
 
 /// Number of exits before a stable run after which a replica counts as failed. A single exit may be caused by a power
@@ -60,7 +60,7 @@ pub(super) fn evaluate(
                 continue;
             }
             Some(known) if is_known(&known) => Some(known),
-            before => context.start_rollout(before),
+            before => context.start_rollout(view, before),
         };
         let rollout = rollout.and_then(|rollout| evaluator.next(&context, rollout));
         rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
@@ -104,19 +104,17 @@ impl<'a> RolloutContext<'a> {
         self.all().filter(|assignment| !assignment.outgoing)
     }
 
-    /// Returns the rollout for a new spec, or `None` if all replicas already have it. If another rollout was in
-    /// progress, its spec is not proven, so a rollback restores the one before it.
-    fn start_rollout(&self, before: Option<Rollout>) -> Option<Rollout> {
+    /// Returns the rollout for a new spec, or `None` if all replicas already have it or none has ever been ready. If
+    /// another rollout was in progress, its spec is not proven, so a rollback restores the one before it.
+    fn start_rollout(&self, view: &ClusterView<'_>, before: Option<Rollout>) -> Option<Rollout> {
         // A completed one-shot cannot be restored, as it would run again.
         if self.deployment.is_one_shot() {
             return None;
         }
-        let mut old = self.assignments().filter(|a| a.spec_hash != *self.desired_hash && !a.done);
-        let oldest = old.next()?;
-        let from = before.map(|before| before.from).unwrap_or_else(|| Former {
-            revision: oldest.revision.clone(),
-            spec_hash: oldest.spec_hash.clone(),
-        });
+        let old = self.assignments().filter(|a| a.spec_hash != *self.desired_hash && !a.done);
+        let mut old = old.peekable();
+        old.peek()?;
+        let from = before.map(|before| before.from).or_else(|| former(view, old))?;
         Some(Rollout {
             spec_hash: self.desired_hash.clone(),
             attempt: self.deployment.attempt,
@@ -125,6 +123,7 @@ impl<'a> RolloutContext<'a> {
             passed: Default::default(),
             failed: BTreeMap::new(),
             reason: None,
+            failed_container: None,
         })
     }
 
@@ -132,6 +131,21 @@ impl<'a> RolloutContext<'a> {
     fn cap(&self) -> Option<usize> {
         cap(self.deployment, self.assignments().count())
     }
+}
+
+/// Returns the spec to roll back to, or `None` if none of the `old` replicas has ever been ready.
+fn former<'a>(view: &ClusterView<'_>, old: impl Iterator<Item = &'a Assignment>) -> Option<Former> {
+    let past = |a: &Assignment| Some(&view.last_status(a)?.past);
+    let mut working = old.filter(|a| past(a).is_none_or(|past| !past.never_ready)).peekable();
+    let oldest = *working.peek()?;
+    // A port that only some replicas open, such as a leader's, cannot be required of all.
+    let open = working.filter_map(|a| Some(past(a)?.open_ports.clone()));
+    let ports = open.filter(|ports| !ports.is_empty()).reduce(|all, own| &all & &own);
+    Some(Former {
+        revision: oldest.revision.clone(),
+        spec_hash: oldest.spec_hash.clone(),
+        ports: ports.unwrap_or_default(),
+    })
 }
 
 /// Returns the hash of the spec that all replicas should have.
@@ -147,7 +161,8 @@ pub(super) fn cap(deployment: &Deployment, total: usize) -> Option<usize> {
 
 enum Verdict {
     Passed,
-    Failed(String),
+    /// With the reason, and the id of the container.
+    Failed(String, Option<String>),
     /// No result yet.
     Pending,
 }
@@ -178,10 +193,23 @@ impl Evaluator<'_> {
                     rollout.failed.remove(&index);
                     rollout.passed.insert(index);
                 }
-                Verdict::Failed(reason) => {
+                Verdict::Failed(reason, container) => {
                     rollout.failed.entry(index).or_insert(reason);
+                    if !rollout.stage.is_back() && rollout.failed_container.is_none() {
+                        rollout.failed_container = container;
+                    }
                 }
                 Verdict::Pending => {}
+            }
+        }
+        // A pull for an earlier revision says nothing about this one.
+        let awaited =
+            if rollout.stage.is_back() { &rollout.from.revision } else { self.revision.id() };
+        let pulling = context.assignments().filter(|a| a.pulls.as_ref() == Some(awaited));
+        for assignment in pulling.collect::<Vec<_>>() {
+            if let Some(why) = self.view.pull_status(assignment).and_then(PullStatus::failure) {
+                let reason = || format!("cannot get its new image: {why}");
+                rollout.failed.entry(assignment.replica.index).or_insert_with(reason);
             }
         }
         let total = context.assignments().count().max(1);
@@ -300,10 +328,13 @@ impl Evaluator<'_> {
         let mut verdict = self.replica_verdict(assignment, monitor);
         for companion in self.view.companions(assignment) {
             verdict = match (verdict, self.replica_verdict(&companion, monitor)) {
-                (Verdict::Failed(reason), _) => Verdict::Failed(reason),
-                (_, Verdict::Failed(reason)) => {
+                (failed @ Verdict::Failed(..), _) => failed,
+                (_, Verdict::Failed(reason, container)) => {
                     let service = &companion.replica.service;
-                    Verdict::Failed(format!("has a failed companion: `{service}` {reason}"))
+                    Verdict::Failed(
+                        format!("has a failed companion: `{service}` {reason}"),
+                        container,
+                    )
                 }
                 (Verdict::Passed, Verdict::Passed) => Verdict::Passed,
                 (Verdict::Pending, _) | (_, Verdict::Pending) => Verdict::Pending,
@@ -330,13 +361,13 @@ impl Evaluator<'_> {
         if !has_current_files(assignment, status) {
             return match &status.reason {
                 Some(reason) if status.failures >= EXIT_THRESHOLD => {
-                    Verdict::Failed(reason.clone())
+                    Verdict::Failed(reason.clone(), status.past.id.clone())
                 }
                 Some(_) | None => Verdict::Pending,
             };
         }
         if let Some(reason) = failure(status) {
-            return Verdict::Failed(reason);
+            return Verdict::Failed(reason, status.past.id.clone());
         }
         if !status.ready {
             return Verdict::Pending;
@@ -358,7 +389,8 @@ pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
         Some(reason) => format!("{message}: {reason}"),
         None => message.to_owned(),
     };
-    if status.health == Health::Unhealthy && status.phase != Phase::Stopping {
+    let is_unhealthy = status.health == Health::Unhealthy && !status.past.in_start_period;
+    if is_unhealthy && status.phase != Phase::Stopping {
         // Docker also calls a container unhealthy once it has exited.
         return Some(match (status.exit_code, status.reason.as_deref()) {
             (Some(code), None) => format!("exited with code {code}"),

@@ -128,6 +128,16 @@ pub fn deployments_of<'a>(
     revision.deployments.iter().map(one).chain(going).collect()
 }
 
+/// Returns the containers and init containers of a service and its companions.
+pub(crate) fn pod_containers<'a>(
+    revision: &'a SealedRevision,
+    service: &ServiceName,
+) -> impl Iterator<Item = &'a ContainerSpec> + use<'a> {
+    let companions = revision.companions(service).iter();
+    let companions = companions.filter_map(|companion| revision.deployments.get(companion));
+    revision.deployments.get(service).into_iter().chain(companions).flat_map(Deployment::containers)
+}
+
 /// Returns the deployment of an assignment.
 pub fn deployment_of<'a>(
     state: &'a State,

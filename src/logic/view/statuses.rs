@@ -2,11 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use muster_model::{Assignment, HostId, Record, ReplicaStatus};
+use super::ClusterView;
+use muster_model::{Assignment, HostId, PullStatus, Record, ReplicaStatus};
 
 /// The records of each host about its replicas. They are only read on demand: a view is made for most events, and an
 /// index of all replicas would take most of the time that a host of a large cluster needs for one.
 pub(super) type Statuses<'a> = BTreeMap<&'a HostId, &'a [Record]>;
+
+impl<'a> ClusterView<'a> {
+    /// Returns the progress of the pull that an assignment asks for, once its host reports one.
+    pub fn pull_status(&self, assignment: &Assignment) -> Option<&'a PullStatus> {
+        let revision = assignment.pulls.as_ref()?;
+        self.status(assignment)?.pull.as_deref().filter(|pull| pull.revision == *revision)
+    }
+}
 
 /// Returns the status of an assignment.
 pub(super) fn find<'a>(

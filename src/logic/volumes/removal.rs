@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use super::handover::awaits_takeover;
 use super::standby::SUFFIX;
-use super::{last_run, mounted, running_revisions, used_by_other_apps};
+use super::{folder_of_volume, last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
-use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds, is_path_name};
+use muster_model::{
+    AppName, FOLDER_LABEL, Intent, Liveness, Revision, VolumeSpec, WallSeconds, is_path_name,
+};
 use muster_reconcile::RemovalOrder;
 
 /// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
@@ -27,6 +29,8 @@ pub struct Removal {
     pub external: BTreeSet<String>,
     /// Standby copies that stay because they also protect another app.
     pub copies: BTreeSet<String>,
+    /// Volumes that stay because they stand in for a folder, with its path. Docker Compose keeps folders too.
+    pub folders: BTreeMap<String, String>,
 }
 
 impl Removal {
@@ -36,10 +40,14 @@ impl Removal {
             // A repeated command must not widen the first one.
             let kept =
                 view.state.winner(app).into_iter().flat_map(|revision| revision.volumes.values());
-            return Self {
-                external: kept.map(|spec| spec.name.clone()).collect(),
-                ..Self::default()
-            };
+            let mut removal = Self::default();
+            for VolumeSpec { name, labels, .. } in kept {
+                match labels.get(FOLDER_LABEL) {
+                    Some(folder) => drop(removal.folders.insert(name.clone(), folder.clone())),
+                    None => drop(removal.external.insert(name.clone())),
+                }
+            }
+            return removal;
         };
         let external = last.volumes.values().filter(|spec| spec.external);
         let external: BTreeSet<String> = external.map(|spec| spec.name.clone()).collect();
@@ -49,13 +57,19 @@ impl Removal {
             let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
             own.extend(mounted(view, revision).into_iter().filter(|name| !theirs.contains(name)));
         }
-        own.retain(|name| !external.contains(name));
+        // Hosts may have folders that no stored revision mounts any more. Those of a rehearsal are clones.
+        let existing = view.hosts.values().flat_map(|host| &host.facts.volumes);
+        let folders = own.iter().chain(existing).filter(|_| !last.is_rehearsal());
+        let folders: BTreeMap<String, String> = folders
+            .filter_map(|name| Some((name.clone(), folder_of_volume(view, app, name)?)))
+            .collect();
+        own.retain(|name| !external.contains(name) && !folders.contains_key(name));
         let others = used_by_other_apps(view, app);
         let is_shared = |name: &String| others.iter().any(|(_, theirs)| theirs.contains(name));
         let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
             own.into_iter().partition(is_shared);
         deleted.retain(|name| view.volume_host(name).is_some());
-        Self { deleted, shared, external, copies: shared_copies(view, app) }
+        Self { deleted, shared, external, copies: shared_copies(view, app), folders }
     }
 
     /// Returns the `volumes` of the revision that removes the app: those that stay, marked as external.
@@ -63,9 +77,13 @@ impl Removal {
         let spec = |name: &String| VolumeSpec {
             name: name.clone(),
             external: true,
+            labels: BTreeMap::from_iter(
+                self.folders.get(name).map(|folder| (FOLDER_LABEL.to_owned(), folder.clone())),
+            ),
             ..VolumeSpec::default()
         };
         let all = self.shared.iter().chain(&self.external).chain(&self.copies);
+        let all = all.chain(self.folders.keys());
         all.map(|name| (name.clone(), spec(name))).collect()
     }
 }
@@ -146,4 +164,32 @@ pub fn order(
         spared: spared.map(|(name, _)| name.clone()).collect(),
         is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, app, mounting, revision, volume};
+    use muster_model::{Mount, MountSource, folder_key};
+
+    #[test]
+    fn folders_stay_even_without_a_label_or_a_revision() {
+        let [labelled, unlabelled, forgotten] = ["a/db", "data", "logs"].map(folder_key);
+        let source = MountSource::Volume { name: unlabelled.clone(), nocopy: true, subpath: None };
+        let mounts =
+            [volume(&labelled), Mount { source, ..volume("data") }, volume("dump-20260621")];
+        let mut running = revision(1, &[("db", mounting(&mounts))]);
+        let labels = [(FOLDER_LABEL.to_owned(), "./a/db".to_owned())].into();
+        running.volumes.get_mut(&labelled).unwrap().labels = labels;
+        let mut cluster = Cluster::running(1, running);
+        for key in [&labelled, &unlabelled, &forgotten, "dump-20260621"] {
+            cluster.add_volume(1, &format!("shop_{key}"));
+        }
+        let first = cluster.look(|view| Removal::of(view, &app()));
+        assert_eq!(Vec::from_iter(first.folders.values()), ["./data", "./a/db", "./logs"]);
+        assert_eq!(Vec::from_iter(&first.deleted), ["shop_dump-20260621"]);
+        let (intent, volumes) = (Intent::RemoveWithVolumes, first.kept());
+        cluster.submit(Revision { intent, volumes, ..revision(2, &[]) });
+        assert_eq!(cluster.look(|view| Removal::of(view, &app())).kept(), first.kept());
+    }
 }

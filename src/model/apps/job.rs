@@ -21,6 +21,17 @@ pub struct Job {
     pub schedule: Vec<Schedule>,
 }
 
+/// Label of the job that `muster run` adds for a service whose file differs from what is deployed. Its value is the
+/// service.
+pub const ONE_OFF_LABEL: &str = "muster.one-off";
+
+impl Job {
+    /// Returns the service, if `muster run` has added this job.
+    pub fn one_off_of(&self) -> Option<&str> {
+        self.deployment.container.labels.get(ONE_OFF_LABEL).map(String::as_str)
+    }
+}
+
 fn yes() -> bool {
     true
 }

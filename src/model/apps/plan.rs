@@ -1,6 +1,6 @@
 //! The plan: decisions of an app's coordinator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,9 @@ pub struct Plan {
     /// Stored revisions that were partially rolled back, with a description.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub undone: BTreeMap<RevisionId, String>,
+    /// Services of stored revisions that failed, and were replaced without ever being ready.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub never_ready: BTreeMap<RevisionId, BTreeSet<ServiceName>>,
     /// Autoscaling state by service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scalings: BTreeMap<ServiceName, Scaling>,
@@ -215,6 +218,9 @@ pub struct Assignment {
     /// Set if it keeps its container, which was created from another spec, and only receives new files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reload: Option<Reload>,
+    /// The revision of its successor, if it has to stop before that starts. Its host fetches the images first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pulls: Option<RevisionId>,
 }
 
 impl Assignment {

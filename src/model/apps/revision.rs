@@ -64,6 +64,18 @@ impl Revision {
         name
     }
 
+    /// Adds the networks and volumes that a deployment of another revision needs, unless this one has them.
+    pub fn copy_objects(&mut self, from: &Self, deployment: &Deployment) {
+        for (key, spec) in from.networks.iter().filter(|it| deployment.networks.contains_key(it.0))
+        {
+            self.networks.entry(key.clone()).or_insert_with(|| spec.clone());
+        }
+        let mounted = deployment.volumes();
+        for (key, spec) in from.volumes.iter().filter(|it| mounted.contains(it.0.as_str())) {
+            self.volumes.entry(key.clone()).or_insert_with(|| spec.clone());
+        }
+    }
+
     /// Returns the hold of a service, if a user has stopped or paused it.
     pub fn hold(&self, service: &ServiceName) -> Option<Hold> {
         self.deployments.get(service)?.held

@@ -160,6 +160,9 @@ pub struct Rollout {
     /// Why it was paused or rolled back, for users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Id of the first container with the new spec that failed. Its output explains the failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_container: Option<String>,
 }
 
 /// A previous spec.
@@ -169,6 +172,9 @@ pub struct Former {
     pub revision: RevisionId,
     /// Hash of the spec.
     pub spec_hash: String,
+    /// The TCP ports on which its replicas accepted connections. Their successors are not ready before they do.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ports: BTreeSet<u16>,
 }
 
 /// Stage of a rollout. If two coordinators differ, the later stage applies.

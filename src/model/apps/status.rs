@@ -1,12 +1,12 @@
 //! The status of replicas, as their hosts report it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Generation, Health, Held, NetworkName, ReplicaId, WallSeconds};
+use crate::{Generation, Health, Held, NetworkName, ReplicaId, RevisionId, WallSeconds};
 
 /// Status of a replica as reported by its host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +68,36 @@ pub struct ReplicaStatus {
     /// What happened to its container before.
     #[serde(default, skip_serializing_if = "Past::is_empty")]
     pub past: Past,
+    /// Progress of [`Assignment::pulls`](crate::Assignment::pulls).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull: Option<Box<PullStatus>>,
+}
+
+/// Progress of fetching the images for a replica's successor.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PullStatus {
+    /// The revision that names the images.
+    pub revision: RevisionId,
+    /// Whether the host has all of them.
+    #[serde(default)]
+    pub done: bool,
+    /// Number of failed attempts.
+    #[serde(default)]
+    pub failures: u32,
+    /// Why the last attempt failed.
+    #[serde(default)]
+    pub reason: Option<String>,
+}
+
+impl PullStatus {
+    /// Number of attempts after which a pull has failed. The first ones may fail because the hosts with the image are
+    /// not known yet.
+    const ATTEMPTS_MAX: u32 = 5;
+
+    /// Returns why the images are not available, once further attempts are unlikely to help.
+    pub fn failure(&self) -> Option<&str> {
+        self.reason.as_deref().filter(|_| self.failures >= Self::ATTEMPTS_MAX)
+    }
 }
 
 /// Phase of a replica.
@@ -117,9 +147,29 @@ pub struct Past {
     /// The first TCP port that the container exposes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exposes: Option<u16>,
+    /// The TCP ports that have accepted a connection since its process started.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub open_ports: BTreeSet<u16>,
+    /// The TCP ports that muster has stopped waiting for.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub closed_ports: BTreeSet<u16>,
+    /// Whether it is unhealthy, but may still be starting. It is neither restarted nor rolled back for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_start_period: bool,
+    /// Whether its health check needs a program that the container does not have.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_cannot_run: bool,
+    /// Whether it has never been ready, apart from moments before a crash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub never_ready: bool,
 }
 
 impl Past {
+    /// Returns true if it only counts as ready because muster has stopped waiting for all of its ports.
+    pub fn listens_nowhere(&self) -> bool {
+        self.open_ports.is_empty() && !self.closed_ports.is_empty()
+    }
+
     /// Returns true if there is nothing to report.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

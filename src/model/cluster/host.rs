@@ -108,6 +108,9 @@ pub struct HostFacts {
     /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pins_images: bool,
+    /// Whether it fetches images for [`Assignment::pulls`](crate::Assignment::pulls). Older agents ignore that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pulls_first: bool,
     /// Whether it keeps [automatically updated](crate::ImageSource) images when a Compose file is deployed again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub updates_images: bool,
@@ -224,6 +227,7 @@ impl HostFacts {
             docker_api: true,
             lan_networks: true,
             pins_images: true,
+            pulls_first: true,
             updates_images: true,
             manages_folders: true,
             takes_snapshots: true,

@@ -27,6 +27,8 @@ pub struct Container {
     pub state: ContainerState,
     /// Result of its health check.
     pub health: Health,
+    /// Its health check, from the Compose file or its image.
+    pub check: Option<EngineCheck>,
     /// Its addresses by Docker network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
     /// Its IPv6 addresses, by its IPv4 address on the same network.
@@ -59,10 +61,39 @@ pub struct Container {
 }
 
 impl Container {
+    /// Returns the last run of its health check, if it is unhealthy.
+    pub fn check_failure(&self) -> Option<&CheckFailure> {
+        self.check.as_ref()?.failure.as_ref()
+    }
+
     /// Returns the hash of the spec whose files it has.
     pub fn files_of(&self) -> &str {
         self.files.as_ref().unwrap_or(&self.spec_hash)
     }
+}
+
+/// The health check that the engine runs in a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineCheck {
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// Interval between runs in milliseconds.
+    pub interval_ms: u64,
+    /// Timeout of a run in milliseconds.
+    pub timeout_ms: u64,
+    /// The last run, while the container is unhealthy.
+    pub failure: Option<CheckFailure>,
+}
+
+/// A failed run of an [`EngineCheck`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckFailure {
+    /// Its end by the engine's clock, in nanoseconds since 1970.
+    pub ended: i64,
+    /// Its output.
+    pub output: String,
+    /// Whether the container lacks a program that the check needs.
+    pub cannot_run: bool,
 }
 
 /// State of a container.

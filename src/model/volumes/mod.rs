@@ -3,6 +3,7 @@
 pub(crate) mod backup_rules;
 pub(crate) mod backups;
 pub(crate) mod data;
+pub(crate) mod folder_volumes;
 pub(crate) mod local_data;
 pub(crate) mod local_volume;
 pub(crate) mod managed;

@@ -36,7 +36,7 @@ pub(super) fn container_history(
         ended: seconds(container.ended).filter(|_| has_ended),
         last_exit: instance.last_exit.filter(|_| !has_ended),
         stopped_by_hand,
-        awaits_ports: false,
         exposes: container.exposes,
+        ..Past::default()
     }
 }

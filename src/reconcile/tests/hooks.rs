@@ -188,8 +188,7 @@ fn pre_stop_runs_only_in_running_containers() {
     let mut bench = Harness::new(&[]);
     assert_eq!(describe(&bench.observe(&[with(EXITED)])), ["remove c1.1"]);
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let sick = Container { health: Health::Unhealthy, ..with(RUNNING) };
-    assert_eq!(describe(&bench.observe(&[sick])), ["restart c1.1 after 1"]);
+    assert_eq!(describe(&bench.fall_ill(with(RUNNING))), ["restart c1.1 after 1"]);
 }
 
 #[test]
@@ -220,8 +219,7 @@ fn unassigned_replica_is_reported_before_its_removal_begins() {
     assert_eq!(bench.status().phase, Phase::Stopping, "before it decides anything");
 
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let unhealthy = Container { health: Health::Unhealthy, ..container(1, 1, RUNNING) };
-    assert_eq!(describe(&bench.observe(&[unhealthy])), ["restart c1.1"]);
+    assert_eq!(describe(&bench.fall_ill(container(1, 1, RUNNING))), ["restart c1.1"]);
     bench.want(&[]);
     assert_eq!(describe(&bench.step()), NOTHING);
     assert_eq!(bench.status().phase, Phase::Stopping, "while another operation is pending");

@@ -60,8 +60,7 @@ fn up_starts_only_manually_stopped_containers() {
 #[test]
 fn container_stopped_by_the_agent_restarts() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    let sick = Container { health: Health::Unhealthy, ..running(10) };
-    let restart = bench.observe(&[sick]);
+    let restart = bench.fall_ill(running(10));
     assert_eq!(describe(&restart), ["restart c1.1"]);
     bench.set_containers(&[exited(10, true)]);
     bench.finish(restart[0].0, Err("Docker hangs"));

@@ -78,7 +78,5 @@ fn plan_without_reload_replaces_only_containers_with_stale_files() {
     let mut bench = Harness::new(std::slice::from_ref(&old));
     assert_eq!(describe(&bench.observe(&[with_files(Some("next"), RUNNING)])), NOTHING);
     let mut bench = Harness::new(&[old]);
-    bench.observe(&[with_files(None, RUNNING)]);
-    bench.wait(10_000);
-    assert_eq!(describe(&bench.step()), ["remove c1.1"]);
+    assert_eq!(describe(&bench.observe(&[with_files(None, RUNNING)])), ["remove c1.1"]);
 }

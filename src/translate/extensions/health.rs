@@ -47,7 +47,8 @@ fields! {
         timeout: u64 = time(1).or("3s"),
         /// failures in a row that count
         retries: u32 = integer(1..=u32::MAX.into(), ("a number of retries", "use a value such as `3`")).or(3),
-        /// failures in this time after the start do not count
+        /// failures in this time after the start do not count. Without it, they only keep the replica unready for the
+        /// [first ten minutes](../concepts/health.md#slow-starts)
         start_period: u64 = time(0).or("0s"),
         /// time between checks until one passes
         start_interval: u64 = time(*CHECK_INTERVALS_MS.start()).or("1s"),

@@ -109,6 +109,7 @@ pub fn next_revision(
     };
     carry_over_rollouts(state, winner, &mut requested, options)?;
     carry_over_scale(winner, &mut requested);
+    carry_over_one_offs(state, winner, &mut requested);
     carry_over_requests(winner, &mut requested);
     check_hold_support(state, winner, &requested)?;
     let conflicts = state.conflicts(&requested.app);
@@ -238,6 +239,19 @@ fn carry_over_scale(winner: &SealedRevision, requested: &mut Revision) {
             Some(old) if old.number > last => Some(old),
             Some(_) | None => before,
         };
+    }
+}
+
+/// Keeps the jobs that `muster run` has added while they have a container that runs.
+fn carry_over_one_offs(state: &State, winner: &SealedRevision, requested: &mut Revision) {
+    let plan = state.plan(&winner.app).filter(|_| requested.intent == Intent::Run);
+    for (name, job) in winner.jobs.iter().filter(|(_, job)| job.one_off_of().is_some()) {
+        let runs = plan.and_then(|plan| plan.runs.get(name));
+        let is_running = runs.is_some_and(|runs| runs.open().next().is_some());
+        if is_running && requested.deployment(name).is_none() {
+            requested.copy_objects(winner, &job.deployment);
+            requested.jobs.insert(name.clone(), job.clone());
+        }
     }
 }
 

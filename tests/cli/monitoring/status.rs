@@ -282,6 +282,7 @@ fn untrusted_control_characters_are_escaped() {
         total: 2,
         failed: 1,
         reason: Some(hostile()),
+        failed_container: None,
     };
     cluster.agent.state().rollouts.insert("web".into(), rollout);
     check("ps");

@@ -75,12 +75,12 @@ fn update_drops_no_requests() {
     assert_eq!(again.code, 2, "{again:?}");
 }
 
-/// The same page, from a version whose health check never passes.
+/// The same page, from a version whose image lacks the program of its health check.
 fn unhealthy_pages(version: u32) -> String {
     let text = pages(version);
     let check =
         text.lines().find(|line| line.contains("x-health:")).expect("it has a health check");
-    text.replace(check, "    healthcheck: { test: [CMD, 'false'], interval: 1s, retries: 2 }")
+    text.replace(check, "    healthcheck: { test: [CMD, curl], interval: 1s, retries: 2 }")
 }
 
 #[test]

@@ -363,7 +363,7 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
         !cluster.containers("h1", "viewer").is_empty()
     });
     sh(cluster, "h1", "cd notes && MUSTER up").success();
-    // `down` has deleted the anonymous volume.
+    // `down` has set the anonymous volume aside.
     sh(cluster, "h1", "MUSTER exec -p notes -T notes sh -c 'echo second >/d/anonymous/x'")
         .success();
     assert_all(cluster, "h1", "second");

@@ -320,6 +320,10 @@ fn anonymous_volumes_outlive_their_container() {
     };
     write("Dockerfile", "FROM busybox:1\nVOLUME /own\n");
     cluster.exec_in("h1", &folder, &["docker", "build", "-q", "-t", "diary:1", "."]).success();
+    let volumes = |host: &str| -> Vec<String> {
+        cluster.docker(host, &["volume", "ls", "-q"]).lines().map(str::to_owned).collect()
+    };
+    let is_set_aside = |name: &String| name.contains(".old-");
     let pages = |expected: &str| {
         let [there, other] = cluster.host_and_other("diary");
         let container = &cluster.containers(&there, "diary")[0];
@@ -327,7 +331,7 @@ fn anonymous_volumes_outlive_their_container() {
             let text = cluster.docker(&there, &["exec", container, "cat", path]);
             assert_eq!(text.replace('\n', " "), expected, "{path}");
         }
-        assert_eq!(cluster.docker(&other, &["volume", "ls", "-q"]), "");
+        assert!(volumes(&other).iter().all(is_set_aside), "{:?}", volumes(&other));
     };
     let muster = |arguments: &[&str]| cluster.muster_in("h1", &folder, arguments).success();
     for (page, expected) in [("one", "one"), ("two", "one two")] {
@@ -344,8 +348,9 @@ fn anonymous_volumes_outlive_their_container() {
     muster(&["up"]);
     pages("two");
     muster(&["down"]);
-    wait_for("the volumes are gone", SHORT_TIMEOUT, || {
-        HOSTS[..2].iter().all(|host| cluster.docker(host, &["volume", "ls", "-q"]).is_empty())
+    wait_for("`rm` and `down` have each set both volumes aside", SHORT_TIMEOUT, || {
+        let left: Vec<String> = HOSTS[..2].iter().flat_map(|host| volumes(host)).collect();
+        left.len() == 4 && left.iter().all(is_set_aside)
     });
 }
 

@@ -11,6 +11,9 @@ use muster_model::{
     UpdatePolicy, VolumeSpec,
 };
 
+/// An image that lacks the program of its health check. Unlike `stuck:1`, it cannot be mistaken for a slow start.
+pub(crate) const WITHOUT_CHECK_TOOL: &str = "sick:1";
+
 /// Images that every host has.
 pub(crate) fn images() -> Vec<(&'static str, FakeImage)> {
     let run = Behaviour { start_delay: Duration::from_millis(50), ..Behaviour::default() };
@@ -36,7 +39,8 @@ pub(crate) fn images() -> Vec<(&'static str, FakeImage)> {
         ("late:1", image(Behaviour { answers: Answers::After(late), ..run.clone() })),
         ("rude:1", image(Behaviour { answers: Answers::Badly, ..run.clone() })),
         ("mute:1", image(Behaviour { answers: Answers::Hangs, ..run.clone() })),
-        ("sick:1", image(Behaviour { health: health(300, Health::Unhealthy), ..run })),
+        ("stuck:1", image(Behaviour { health: health(300, Health::Unhealthy), ..run.clone() })),
+        (WITHOUT_CHECK_TOOL, image(Behaviour { health: health(300, Health::Unhealthy), ..run })),
     ]
 }
 

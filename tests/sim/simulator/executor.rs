@@ -8,9 +8,13 @@ use muster_logic::autoscale::vertical::fits;
 use muster_logic::core::Event;
 use muster_logic::host::health::{Probe, ProbeResult};
 use muster_logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
-use muster_model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks, is_path_name};
+use muster_model::{
+    AppName, CheckFailure, Container, ContainerState, EngineCheck, Health, Hook, HostFacts, Phase,
+    PreStopHooks, is_path_name,
+};
 use muster_views::engine_requests::{container, networks, volumes};
 
+use super::apps::WITHOUT_CHECK_TOOL;
 use super::world::{AgentEvent, SimHost, World};
 
 /// The remaining step of a slow operation.
@@ -19,6 +23,8 @@ pub(crate) enum Continuation {
     Finish(Result<(), Failure>),
     /// The image has arrived.
     Run(Box<RunReplica>),
+    /// The images of a successor have arrived.
+    Pull(Vec<String>),
     /// The container has stopped and can be removed.
     Remove(String),
     /// The container has stopped and can be restarted.
@@ -71,6 +77,18 @@ fn run_pre_stop(host: &mut SimHost, container: &str, pre_stop: Option<&PreStopHo
     }
 }
 
+/// Adds why a health check fails, which the fake engine does not know.
+fn with_check_result(container: Container) -> Container {
+    let is_missing = container.image == WITHOUT_CHECK_TOOL && container.health == Health::Unhealthy;
+    let check = is_missing.then(|| EngineCheck {
+        command: vec!["curl".to_owned()],
+        interval_ms: 300,
+        timeout_ms: 300,
+        failure: Some(CheckFailure { ended: 0, output: "not found".to_owned(), cannot_run: true }),
+    });
+    Container { check, ..container }
+}
+
 impl World {
     pub(crate) fn execute(&mut self, index: usize, id: OperationId, operation: Operation) {
         let now = self.now;
@@ -93,6 +111,13 @@ impl World {
                     }
                     Err(error) => finish_after(0, Err(error)),
                 }
+            }
+            Operation::Pull { containers } => {
+                let mut images: Vec<String> = containers.into_iter().map(|it| it.image).collect();
+                images.retain(|image| !matches!(host.engine.image(image), Ok(Some(_))));
+                self.fault_counts.pulls += u64::from(!images.is_empty());
+                let pull = if images.is_empty() { 0 } else { 1_000 + self.rng.below(5_000) };
+                (Duration::from_millis(pull), Continuation::Pull(images))
             }
             Operation::Start { container, secrets: _ } => {
                 finish_after(60, host.engine.start(&container))
@@ -161,6 +186,7 @@ impl World {
         let fetched = match &then {
             Continuation::Run(run) => self.fetch_data(index, run),
             Continuation::Finish(_)
+            | Continuation::Pull(_)
             | Continuation::Remove(_)
             | Continuation::Start(_)
             | Continuation::Stop(..) => Ok(()),
@@ -182,6 +208,9 @@ impl World {
                     .and_then(|()| volumes(&run).iter().try_for_each(|v| engine.ensure_volume(v)))
                     .and_then(|()| engine.run(&container(&run, "sim")).map(|_| ()))
                     .map_err(to_failure)
+            }
+            Continuation::Pull(images) => {
+                images.iter().try_for_each(|image| engine.pull(image)).map_err(to_failure)
             }
             Continuation::Remove(container) => engine.remove(&container).map_err(to_failure),
             Continuation::Start(container) => engine.start(&container).map_err(to_failure),
@@ -249,7 +278,7 @@ impl World {
             volumes: volumes.map(|v| (v.name, app(&v.app))).collect(),
             ..Observation::default()
         };
-        observation.set_containers(containers);
+        observation.set_containers(containers.into_iter().map(with_check_result).collect());
         self.event(index, Event::Facts(Box::new(facts)));
         self.event(index, Event::Observed(observation));
     }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use muster_logic::core::Now;
+use muster_logic::host::health::START_PERIOD;
 use muster_model::{
-    Canary, FailureAction, Intent, Moment, Revision, Rollout, RolloutOrder, Stage, UpdatePolicy,
-    WallSeconds,
+    Canary, Check, FailureAction, Intent, Moment, Revision, Rollout, RolloutOrder, Stage,
+    UpdatePolicy, WallSeconds,
 };
 use muster_views as views;
 
@@ -99,6 +100,25 @@ pub(crate) fn bad_versions(run: &mut Run) {
     }
 }
 
+/// A version whose check keeps failing is left alone for its start period, and then rolled back.
+pub(crate) fn never_healthy(run: &mut Run) {
+    let before = setup(run, "good");
+    run.world.serving_min = Some(REPLICAS as usize);
+    run.up(&bad("stuck:1", policy(1, true)), "up");
+    run.world.fault_counts.bad_revisions += 1;
+    let starts = |run: &Run| -> Vec<i64> {
+        let all = run.world.hosts.iter().flat_map(|host| host.engine.truth(run.world.now));
+        let new = all.filter(|container| container.image == "stuck:1");
+        new.map(|container| container.started).collect()
+    };
+    run.world.run_for(Duration::from_secs(30));
+    let first = starts(run);
+    run.world.run_for(START_PERIOD - Duration::from_secs(40));
+    assert!(first.len() == 1 && starts(run) == first, "it was interrupted: {}", run.describe());
+    expect_rolled_back(run, &before, "stuck:1", "after the start period");
+    run.world.serving_min = None;
+}
+
 /// A new service without a health check that crashes soon after it starts never counts as stable, and is eventually
 /// reported as failed.
 pub(crate) fn bad_first_deploy(run: &mut Run) {
@@ -173,7 +193,9 @@ pub(crate) fn never_ready(run: &mut Run) {
         run.deploy(&with_probes(shop(REPLICAS, "good"), Some(check()), None), "before the update");
         let before = spec(run).expect("all run the same");
         run.world.serving_min = Some(REPLICAS as usize);
-        run.up(&with_probes(bad(image, policy(1, true)), Some(check()), None), "up");
+        // Without a start period of its own, it would have ten minutes.
+        let brief = Check { start_period_ms: 1_000, ..check() };
+        run.up(&with_probes(bad(image, policy(1, true)), Some(brief), None), "up");
         run.world.fault_counts.bad_revisions += 1;
         expect_rolled_back(run, &before, image, &format!("after {image} was rolled back"));
         let reason =

@@ -4,8 +4,8 @@
 
 use muster_model::{
     ContainerSpec, DOCKER_API_LABEL, Deployment, DockerSocket, Extras, FileSpec, Hook,
-    IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL, Mount, MountSource, PULL_INTERVAL_LABEL, Revision, Tuning,
-    clean_path, leaves_volume,
+    IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL, Mount, MountSource, ONE_OFF_LABEL, PULL_INTERVAL_LABEL,
+    Revision, Tuning, clean_path, leaves_volume,
 };
 
 /// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
@@ -94,6 +94,8 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         IMAGE_PIN_LABEL => !container.image.is_empty(),
         // They only affect which image of the same repository the service gets.
         IMAGE_SOURCE_LABEL | PULL_INTERVAL_LABEL => true,
+        // It only affects how long a job of the same app is kept.
+        ONE_OFF_LABEL => true,
         DOCKER_API_LABEL => container.docker_socket(&revision.app).is_some(),
         _ => false,
     };

@@ -12,6 +12,7 @@ use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::{ApiError, Refusal};
 use muster_docker::EngineError;
+use muster_logic::placement::spare_images::is_built_image;
 use muster_model::{
     HostId, Intent, Liveness, PullPolicy, Revision, SealedRevision, normal_reference,
 };
@@ -82,6 +83,10 @@ impl Agent {
             let login = login(&cluster.core, image).await;
             match self.registry_cache.get_or_fetch(&*self.engine, image, login.as_ref()).await {
                 Ok(_) => return Ok(None),
+                Err(_) if is_built_image(image) => (
+                    format!("no host has the built image `{image}`"),
+                    "run `muster up` in the project folder, which builds it again".to_owned(),
+                ),
                 Err(error) => not_in_registry(&error),
             }
         };

@@ -237,8 +237,15 @@ mod tests {
     fn stopped_rollout_raises_an_alert() {
         let found = |stage| {
             let reason = Some("not healthy".to_owned());
-            let rollout =
-                RolloutView { stage, from: None, updated: 0, total: 1, failed: 1, reason };
+            let rollout = RolloutView {
+                stage,
+                from: None,
+                updated: 0,
+                total: 1,
+                failed: 1,
+                reason,
+                failed_container: None,
+            };
             let service = ServiceView { rollout: Some(rollout), ..service("web", 1) };
             rollout_alert(&"shop".into(), &service).map(|alert| alert.message)
         };

@@ -67,6 +67,14 @@ pub struct SubmitRequest {
     pub source: Option<Box<AppSource>>,
 }
 
+impl PlanPreview {
+    /// Returns true if it lists a replica of this service.
+    pub fn changes_replicas_of(&self, service: &muster_model::ServiceName) -> bool {
+        let is_own = |(name, _): (&str, &str)| name == service.as_str();
+        self.changes.iter().any(|change| change.subject.split_once('/').is_some_and(is_own))
+    }
+}
+
 impl SubmitRequest {
     /// Returns true if a command may continue without the data of a removed host.
     pub fn may_discard_lost_data(command: &str) -> bool {

@@ -54,6 +54,9 @@ pub struct RolloutView {
     pub failed: u32,
     /// Why it was paused or rolled back.
     pub reason: Option<String>,
+    /// Id of the first new container that failed. After a rollback, its output is among that of removed containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_container: Option<String>,
 }
 
 /// A decision about a rollout: `muster rollout promote` or `abort`.

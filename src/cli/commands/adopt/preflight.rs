@@ -117,7 +117,7 @@ impl Survey {
             let mut volumes = containers.iter().flat_map(|container| &container.volumes);
             if volumes.any(|volume| volume.is_anonymous()) {
                 survey.notes.push(format!(
-                    "`{service}` keeps its anonymous volumes, but `muster down` removes them; \
+                    "`{service}` keeps its anonymous volumes, but starts empty after `muster down`; \
                      name those with important data in the Compose file"
                 ));
             }

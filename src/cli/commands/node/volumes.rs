@@ -45,7 +45,8 @@ pub(super) async fn move_all(
             return Ok(());
         };
         tried.insert(volume.clone());
-        let args = MoveArgs { replace: false, timeout, volume: volume.clone(), host: to };
+        let args =
+            MoveArgs { replace: false, yes: true, timeout, volume: volume.clone(), host: to };
         match move_volume(&args, client, context).await {
             Ok(_) => {}
             // For example, because the service mounts a path that is not included.
@@ -82,7 +83,13 @@ pub(super) async fn anonymous_moves(
         {
             plan.loses_data.remove(index);
             change.reason = "together with its anonymous volumes".to_owned();
-            moves.push(MoveArgs { replace: false, timeout, volume, host: change.host.clone() });
+            moves.push(MoveArgs {
+                replace: false,
+                yes: true,
+                timeout,
+                volume,
+                host: change.host.clone(),
+            });
         }
     }
     Ok(moves)

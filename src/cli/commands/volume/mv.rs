@@ -26,6 +26,9 @@ pub(crate) struct MoveArgs {
     /// Replace an unused copy of the volume on the new host, which is set aside for 7 days
     #[arg(long)]
     pub(crate) replace: bool,
+    /// Accepted for consistency; this command never prompts
+    #[arg(short = 'y', long)]
+    pub(crate) yes: bool,
     /// Maximum time to wait until the services run on the new host
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
     pub(crate) timeout: Duration,
@@ -38,6 +41,7 @@ pub(crate) struct MoveArgs {
 
 pub(super) async fn run(args: MoveArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
+    let args = MoveArgs { volume: super::resolve(args.volume, context).await?, ..args };
     let (app, applied) = move_volume(&args, &context.client(), context).await?;
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

@@ -34,7 +34,8 @@ pub(super) struct PromoteArgs {
 pub(super) async fn run(args: PromoteArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let preview = PromoteVolume { volume: args.volume, host: args.host, dry_run: true };
+    let volume = super::resolve(args.volume, context).await?;
+    let preview = PromoteVolume { volume, host: args.host, dry_run: true };
     let found = client.promote_volume(&preview).await?;
     if args.dry_run && context.json {
         return context.finish_with_json(&found);

@@ -6,7 +6,7 @@ use super::ServiceArgs;
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::submit::{Wait, apply_until};
-use crate::deploy::{follow, load};
+use crate::deploy::{failures, load};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use muster_api::{SubmitRequest, edits};
@@ -131,7 +131,7 @@ impl Change {
         let time = show::elapsed(applied.elapsed);
         context.printer.say(&match (applied.submitted.changed, wait) {
             (false, _) => format!("nothing to do for {names}"),
-            (true, Wait::No) => follow::status_hint(&app),
+            (true, Wait::No) => failures::status_hint(&app),
             (true, Wait::Ready(_) | Wait::Started(_)) => {
                 format!("{done} {names} after {time}")
             }

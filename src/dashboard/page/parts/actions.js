@@ -31,7 +31,7 @@ function Remove({ me, app, git, onClose }) {
     ${volumes
       ? html`<${Notice} tone="bad" text="Its volumes, history and stored files are deleted. This cannot be undone." />
         <${Field} label="Type the app's name" value=${typed} onChange=${setTyped} />`
-      : html`<${Notice} tone="warn" text="Named volumes and folders are kept. Anonymous volumes and files inside the containers are deleted."
+      : html`<${Notice} tone="warn" text="Named volumes and folders are kept. Anonymous volumes are set aside for 7 days. Files inside the containers are deleted."
           hint="For 30 days, \`muster rollback -p ${app}\` deploys it again." />`}
   <//>`;
 }

@@ -87,7 +87,8 @@ function Totals({ apps, hosts, sites }) {
     <span class="hint">${title}</span>
     <span class="figure">${number(part)} <small>of ${number(whole)}</small></span>
   </a>`;
-  const isServed = (site) => health.siteState(site, now()).tone !== "bad";
+  const isReady = (name) => apps.some((app) => app.app === name && app.ready >= app.wanted);
+  const isServed = (site) => health.siteState(site, now()).tone !== "bad" && isReady(site.app);
   return html`<div class="totals">
     ${hosts && total("hosts", "Hosts reachable", hosts.filter((host) => host.liveness === "alive").length, hosts.length)}
     ${total("apps", "Apps ready", apps.filter((app) => app.ready >= app.wanted).length, apps.length)}

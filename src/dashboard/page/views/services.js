@@ -5,6 +5,7 @@ import { count } from "../lib/format.js";
 import { rolloutState, serviceState } from "../lib/health.js";
 import { html, useState } from "../lib/ui.js";
 import { Card, Empty, Facts, Meter, Notice } from "../parts/basics.js";
+import { FailureOutput } from "../parts/output.js";
 import { AppAction } from "../parts/plan.js";
 import { Replicas } from "../parts/replicas.js";
 import { SiteLink } from "./sites.js";
@@ -70,6 +71,7 @@ function Service({ me, app, service, replicas, onAction }) {
         ${service.rollout.stage === "rolling" && html`<${Meter} value=${service.rollout.updated} max=${service.rollout.total} />`}
       <//>`}
     </div>
+    <${FailureOutput} app=${app} service=${service} replicas=${replicas} />
     ${replicas.length > 0 && html`<${Replicas} me=${me} label="Replicas of ${name}" replicas=${replicas} />`}
   <//>`;
 }

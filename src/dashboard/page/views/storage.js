@@ -50,10 +50,11 @@ export function Storage({ me }) {
   const all = (volumes.data?.hosts ?? []).flatMap(({ host, volumes: own }) => own.map((volume) => ({ ...volume, host })));
   const [current, others] = [all.filter(isCurrent), all.filter((volume) => !isCurrent(volume))];
   for (const volume of current) volume.isPerHost = current.some((other) => other !== volume && other.name === volume.name);
+  const title = ({ name, folder, app }) => (folder ? `${folder} of ${app}` : name);
   const action = (verb, dialog, volume) =>
     html`<button aria-label="${verb} ${volume.name}" onClick=${() => open({ Dialog: dialog, chosen: volume })}>${verb}</button>`;
   const columns = {
-    Volume: (volume) => (mayRead(volume) ? html`<a href=${href("storage", volume.name, volume.host)}>${volume.name}</a>` : volume.name),
+    Volume: (volume) => (mayRead(volume) ? html`<a href=${href("storage", volume.name, volume.host)}>${title(volume)}</a>` : title(volume)),
     State: (volume) => html`<${Badge} ...${volumeState(volume)} />${volume.about && html`<p class="hint"><${Text} text=${volume.about} /></p>`}`,
     Host: (volume) => volume.host,
     Apps: ({ apps }) => apps.length > 0 && html`<span class="links">${apps.map((app) => html`<a href=${href("apps", app)}>${app}</a>`)}</span>`,

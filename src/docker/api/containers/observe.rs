@@ -6,17 +6,15 @@ use std::str::FromStr;
 
 use bollard::models::{
     ContainerInspectResponse, ContainerState as State, ContainerStateStatusEnum as Status,
-    ContainerSummary, ContainerSummaryStateEnum, EndpointSettings, HealthStatusEnum, HostConfig,
+    ContainerSummary, ContainerSummaryStateEnum, EndpointSettings, HostConfig,
 };
 
+use super::health::{check, health};
 use crate::api::networks::network_names::without_suffix;
 use crate::label;
 use muster_model::{
-    Container, ContainerState, Generation, Health, LanRoutes, Limits, PreStopHooks, ReplicaId,
+    Container, ContainerState, Generation, LanRoutes, Limits, PreStopHooks, ReplicaId,
 };
-
-/// Docker's default `retries`.
-const HEALTH_RETRIES: i64 = 3;
 
 /// State of a running container in a listing. While it is unchanged, the container need not be inspected again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +64,8 @@ pub(in crate::api) fn container(info: ContainerInspectResponse) -> Result<Contai
         generation: generation(&labels)?,
         spec_hash: text(&labels, label::SPEC)?.to_owned(),
         files: None,
-        health: health(&state, config.healthcheck.and_then(|check| check.retries)),
+        health: health(&state, config.healthcheck.as_ref().and_then(|check| check.retries)),
+        check: config.healthcheck.and_then(|own| check(&own, config.shell, &state)),
         state: container_state(&state),
         addresses: networks.as_ref().map(addresses).unwrap_or_default(),
         ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
@@ -175,7 +174,7 @@ fn endpoint_ids(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String
 }
 
 /// Parses a time. Docker returns the year 1 for what has not happened.
-fn parse_nanos(time: Option<&str>) -> i64 {
+pub(super) fn parse_nanos(time: Option<&str>) -> i64 {
     let time = time.unwrap_or_default().parse::<jiff::Timestamp>();
     let nanos = time.map_or(0, jiff::Timestamp::as_nanosecond);
     i64::try_from(nanos).unwrap_or_default().max(0)
@@ -192,57 +191,5 @@ fn container_state(state: &State) -> ContainerState {
             oom_killed: state.oom_killed.unwrap_or_default(),
         },
         Status::DEAD => ContainerState::Dead,
-    }
-}
-
-fn health(state: &State, retries: Option<i64>) -> Health {
-    match state.health.as_ref().and_then(|health| health.status) {
-        None | Some(HealthStatusEnum::EMPTY | HealthStatusEnum::NONE) => Health::None,
-        Some(HealthStatusEnum::STARTING) => Health::Starting,
-        Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
-        Some(HealthStatusEnum::UNHEALTHY) => {
-            health_before_pause(state, retries).unwrap_or(Health::Unhealthy)
-        }
-    }
-}
-
-/// Docker calls a container unhealthy from the start of a pause until the next successful check. Returns its actual
-/// health, unless enough checks have failed.
-fn health_before_pause(state: &State, retries: Option<i64>) -> Option<Health> {
-    let health = state.health.as_ref().filter(|_| state.running == Some(true))?;
-    let retries = retries.filter(|retries| *retries > 0).unwrap_or(HEALTH_RETRIES);
-    let started = parse_nanos(state.started_at.as_deref());
-    let has_passed =
-        health.log.iter().flatten().any(|check| {
-            check.exit_code == Some(0) && parse_nanos(check.end.as_deref()) >= started
-        });
-    (health.failing_streak? < retries).then_some(if has_passed {
-        Health::Healthy
-    } else {
-        Health::Starting
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_failed_checks_make_a_container_unhealthy() {
-        for (n_failed, passed, expected) in [
-            (0, "12:01", Health::Healthy),
-            (2, "12:01", Health::Healthy),
-            (3, "12:01", Health::Unhealthy),
-            (0, "11:59", Health::Starting),
-        ] {
-            let log =
-                serde_json::json!([{"ExitCode": 0, "End": format!("2026-01-01T{passed}:00Z")}]);
-            let state = serde_json::json!({
-                "Running": true,
-                "StartedAt": "2026-01-01T12:00:00Z",
-                "Health": {"Status": "unhealthy", "FailingStreak": n_failed, "Log": log},
-            });
-            assert_eq!(health(&serde_json::from_value(state).unwrap(), None), expected);
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use muster_model::{AppName, ServiceName, WallSeconds, is_path_name};
+use muster_model::{AppName, ServiceName, WallSeconds, folder_of_key, is_path_name};
 
 /// Information for users about data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +123,11 @@ impl Note {
             }
             Self::LeftBehind { name, successor: Some(_), .. } if is_path_name(name) => {
                 Some(format!("to keep using its data, mount the absolute path `{name}`"))
+            }
+            Self::LeftBehind { successor: Some((_, Some(key))), .. }
+                if folder_of_key(key).is_some() =>
+            {
+                Some("to keep using its data, mount the path that it had".to_owned())
             }
             Self::LeftBehind { name, successor: Some((_, Some(key))), .. } => {
                 Some(format!("to keep using its data, set `name: {name}` for the volume `{key}`"))

@@ -2,8 +2,8 @@
 
 use crate::testing::{Cluster, deployment, host, n_outgoing, revision, short};
 use muster_model::{
-    Canary, FailureAction, Generation, Health, Phase, Plan, ReplicaStatus, Revision, RolloutOrder,
-    Stage, UpdatePolicy,
+    Canary, FailureAction, Generation, Health, Phase, Plan, PullStatus, ReplicaStatus, Revision,
+    RolloutOrder, ServiceName, Stage, UpdatePolicy,
 };
 
 fn web(sequence: u64, replicas: u32, image: &str, policy: UpdatePolicy) -> Revision {
@@ -277,4 +277,83 @@ fn replica_with_anonymous_volumes_is_replaced_on_the_same_host() {
             assert_eq!(plan.assignments[0].host, before);
         }
     }
+}
+
+#[test]
+fn update_waits_for_a_replica_in_its_start_period() {
+    let (mut cluster, _, new) = updating(UpdatePolicy::default());
+    let plan = cluster.settle_with(|status| {
+        report_unhealthy(&new)(status);
+        status.past.in_start_period = status.spec_hash == new;
+    });
+    assert_eq!(stage(&plan), Some(Stage::Rolling));
+    let plan = cluster.settle_with(|status| {
+        report_unhealthy(&new)(status);
+        status.past.id = Some(status.spec_hash.clone());
+    });
+    assert_eq!(stage(&plan), Some(Stage::RolledBack));
+    assert_eq!(plan.rollouts[&"web".into()].failed_container, Some(new));
+}
+
+#[test]
+fn spec_that_was_never_ready_is_not_restored() {
+    let crash = |status: &mut ReplicaStatus| {
+        (status.phase, status.ready, status.past.never_ready) = (Phase::Backoff, false, true);
+        (status.restarts, status.failures) = (3, 4);
+    };
+    let mut cluster = Cluster::new(2);
+    cluster.submit(web(1, 2, "a", UpdatePolicy::default()));
+    let old = cluster.settle_with(crash).assignments[0].spec_hash.clone();
+    cluster.submit(web(2, 2, "b", UpdatePolicy::default()));
+    let plan = cluster.settle_with(crash);
+    assert_eq!((stage(&plan), count(&plan, &old), n_outgoing(&plan)), (None, (0, 2), 0));
+    assert_eq!(Vec::from_iter(plan.never_ready.values().flatten()), [&ServiceName::new("web")]);
+}
+
+#[test]
+fn update_requires_the_ports_that_all_old_replicas_served() {
+    let mut cluster = Cluster::running(2, web(1, 3, "a", UpdatePolicy::default()));
+    cluster.report(|status| {
+        let ports: [&[u16]; 3] = [&[80, 443], &[80], &[]];
+        status.past.open_ports.extend(ports[status.replica.index as usize - 1]);
+    });
+    cluster.submit(web(2, 3, "b", UpdatePolicy::default()));
+    assert_eq!(cluster.plan().unwrap().rollouts[&"web".into()].from.ports, [80].into());
+}
+
+/// Returns a cluster that has planned a new image for two replicas that stop first, and their assignments before.
+fn pulling() -> (Cluster, Vec<String>) {
+    let policy = UpdatePolicy { start_first: Some(false), ..UpdatePolicy::default() };
+    let mut cluster = Cluster::running(1, web(1, 2, "a", policy));
+    cluster.change(1, |facts| facts.pulls_first = true);
+    let before = short(&cluster.current());
+    cluster.submit(web(2, 2, "b", policy));
+    let plan = cluster.settle();
+    let pulls = plan.assignments.iter().map(|a| a.pulls.as_ref());
+    assert_eq!(Vec::from_iter(pulls), [Some(&plan.revision), None]);
+    assert_eq!(short(&plan), before);
+    (cluster, before)
+}
+
+fn report_pull(cluster: &Cluster, done: bool) -> impl Fn(&mut ReplicaStatus) + use<> {
+    let (revision, reason) = (cluster.current().revision, (!done).then(|| "gone".to_owned()));
+    let pull = PullStatus { revision, done, failures: 5, reason };
+    move |status| status.pull = Some(Box::new(pull.clone()))
+}
+
+#[test]
+fn replica_that_stops_first_runs_until_its_host_has_the_new_image() {
+    let (mut cluster, _) = pulling();
+    let plan = cluster.settle_with(report_pull(&cluster, true));
+    assert_eq!((stage(&plan), short(&plan).join(" ")), (None, "web/1@h1.g2 web/2@h1.g2".into()));
+    assert!(plan.assignments.iter().all(|a| a.pulls.is_none()));
+}
+
+#[test]
+fn failed_pull_rolls_back_without_replacing_a_container() {
+    let (mut cluster, before) = pulling();
+    let plan = cluster.settle_with(report_pull(&cluster, false));
+    assert_eq!((stage(&plan), short(&plan)), (Some(Stage::RolledBack), before));
+    let reason = plan.rollouts[&"web".into()].reason.as_deref();
+    assert_eq!(reason, Some("replica `web/1` cannot get its new image: gone"));
 }
