@@ -30,6 +30,7 @@ impl HostMachine {
             // While a database sets itself up, a temporary server passes its check, but does not listen on the port.
             let may_run_early = || {
                 instance.was_ready
+                    || instance.ready_since.is_some()
                     || ports.is_empty() && container.exposes.is_none()
                     || !self.health.open_ports(&container.id).is_empty()
             };

@@ -135,7 +135,7 @@ async fn ls(context: &Context) -> CliResult {
                 printer::line(view.folder.as_ref().unwrap_or(&view.volume.name)),
                 (*host).to_owned(),
                 view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
-                show::or_dash(&show::list(&apps(view))),
+                show::or_dash(&show::list(apps(view))),
                 state(view),
             ]
         };

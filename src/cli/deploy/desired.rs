@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::failure_logs::failed_replicas;
 use super::load::TranslatedProject;
 use super::{folder_switch, folders, load, single_host};
 use crate::args::ProjectArgs;
@@ -145,10 +146,13 @@ impl DesiredApp {
         };
         let current = current.filter(|current| current.intent == Intent::Run);
         let mut revision = options.revision(&self.translation, current.as_ref(), is_partial)?;
-        if let Some(current) =
-            current.filter(|it| self.inactive.iter().any(|name| it.deployments.contains_key(name)))
-        {
-            edits::keep_services(&mut revision, &load::edit_revision(&current)?, &self.inactive);
+        let is_inactive = |name: &ServiceName| self.inactive.contains(name);
+        if let Some(current) = current.filter(|it| it.deployments.keys().any(is_inactive)) {
+            // One that is failing would fail this command too.
+            let detail = client.app(&current.app).await?;
+            let mut kept = self.inactive.clone();
+            kept.retain(|name| failed_replicas(&detail).all(|it| it.replica.service != *name));
+            edits::keep_services(&mut revision, &load::edit_revision(&current)?, &kept);
         }
         Ok(revision.into())
     }

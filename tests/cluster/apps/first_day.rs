@@ -244,7 +244,7 @@ fn run_before_up(cluster: &Cluster) {
   tool: { image: 'busybox:1', profiles: [tools], command: nslookup -type=a db, depends_on: [db] }
 ";
     let project = Project::new(cluster, "once", file);
-    let version = |command: &str| project.run(&format!("{command} web printenv V")).success();
+    let version = |command: &str| project.run(&format!("{command} web sh -c 'echo $V'")).success();
     assert!(project.run("V=1 MUSTER run --rm tool").success().contains("Name:"));
     project.run("V=1 MUSTER up && V=2 MUSTER up").success();
     assert_eq!(version("V=3 MUSTER run --rm"), "3");
@@ -295,12 +295,12 @@ const REGISTRY: &str = "version: 0.1
 storage: { filesystem: { rootdirectory: registry } }
 http: { addr: '127.0.0.1:5600' }
 ";
-/// Pushes `db:2`, and `db:arm` for another processor.
+/// Pushes `db:2`, and `db:riscv` for another processor.
 const PUSH: &str = r#"set -e
     export DOCKER_CONFIG=$PWD/docker
     push() { docker push -q 127.0.0.1:5600/db:$1 && docker rmi 127.0.0.1:5600/db:$1; }
     docker export $(docker create busybox:1 true) >root.tar
-    docker import --platform linux/arm64 root.tar 127.0.0.1:5600/db:arm && push arm
+    $FOREIGN root.tar 127.0.0.1:5600/db:riscv && push riscv
     echo 2 >version && tar -rf root.tar version
     docker import --change 'ENV PATH=/bin' root.tar 127.0.0.1:5600/db:2 && push 2"#;
 
@@ -327,15 +327,16 @@ volumes: { data: }
     wait_for("the registry answers", SHORT_TIMEOUT, || {
         project.run("curl -fs http://127.0.0.1:5601/v2/").code == 0
     });
-    project.run(PUSH).success();
+    let foreign = repository_file("tests/lab/foreign.sh");
+    project.run(&format!("FOREIGN={}; {PUSH}", foreign.display())).success();
     project.run("MUSTER up").success();
     let containers = || cluster.labelled("h1", "muster.app=pulled");
     let before = containers();
 
     // The second time, the host already has the image.
     for _ in 0..2 {
-        let foreign = project.run("IMAGE=127.0.0.1:5601/db:arm MUSTER up");
-        foreign.assert_exit(1, "is for linux/arm64, but this host is");
+        let foreign = project.run("IMAGE=127.0.0.1:5601/db:riscv MUSTER up");
+        foreign.assert_exit(1, ", but this host is");
         assert_eq!(containers(), before);
     }
 
