@@ -130,13 +130,13 @@ fn never_ready<'s>(state: &'s State, old: &SealedRevision) -> Option<&'s Service
 
 /// Returns true if two revisions differ in more than the jobs that `muster run` has added.
 fn differs(one: &SealedRevision, other: &SealedRevision) -> bool {
-    let is_one_off = |name: &ServiceName| {
-        [one, other]
-            .iter()
-            .any(|it| it.jobs.get(name).is_some_and(|job| job.one_off_of().is_some()))
+    let jobs = one.jobs.iter().chain(&other.jobs);
+    let one_offs =
+        Vec::from_iter(jobs.filter(|(_, job)| job.one_off_of().is_some()).map(|(name, _)| name));
+    let is_of = |Difference { service, key, .. }: &Difference, job: &ServiceName| {
+        service.as_ref() == Some(job) || format!("{key}.").starts_with(&format!("jobs.{job}."))
     };
-    let all = differences(Some(one), other);
-    all.iter().any(|difference| !difference.service.as_ref().is_some_and(is_one_off))
+    differences(Some(one), other).iter().any(|it| !one_offs.iter().any(|job| is_of(it, job)))
 }
 
 /// Returns the differences by service and key. For secrets, only shows that they differ.
