@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: clean protect-check site pictures chaos lint rustdoc release check-clients kubernetes-programs
+.PHONY: clean protect-check site pictures chaos lint rustdoc release check-clients kubernetes-programs journeys
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -21,6 +21,7 @@ TARGET ?= load
 SECONDS ?= 60
 PART ?=
 EXAMPLE ?=
+APPS ?=
 TESTS ?=
 PLATFORMS ?=
 FIREWALLS ?= ufw firewalld
@@ -33,14 +34,14 @@ nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --pro
 # `make test` runs every test that is in none of these groups, so a new test guards each landing by default.
 TEST_GROUPS = kubernetes behave browser slow-links debian upgrade
 group-kubernetes = binary(kubernetes)
-group-behave = binary(behave)
+group-behave = binary(behave) & test(services_behave)
 group-browser = binary(cluster) & test(/^access::dashboard::/)
 group-slow-links = binary(cluster) & test(/^network::wan::/)
 group-debian = binary(cluster) & test(/^hosts::debian::/)
 group-upgrade = test(/::upgrade_from_/)
 GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
 # The parts of `make test-all`.
-PARTS = test rustdoc site $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines
+PARTS = test rustdoc site $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
 .PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
@@ -115,6 +116,9 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) ipvlan
 
+journeys: setup $(if $(MUSTER),,build) ## Install, update, break and restore real apps on Debian 13: APPS="gitea minio"
+	@python3 -B -m tests.journeys $(APPS)
+
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)
 chaos-faults = tests/chaos --seconds $(SECONDS) --seed $(SEED) $(if $(FAULTS),--faults $(FAULTS))
@@ -159,7 +163,7 @@ parity: ## Compare `muster config` with Docker Compose: CORPUS=folder with files
 protect-check: ## Count the files whose data `volume protect` covers: CORPUS=folder
 	@CORPUS="$(CORPUS)" $(CARGO) test -q --locked --workspace --test protect
 
-behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=kubernetes KOMPOSE=path
+behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder, TARGET=lifecycle|kubernetes
 	@python3 -B tests/behave $(if $(CORPUS),--corpus "$(CORPUS)") $(if $(RESULTS),--results "$(RESULTS)") \
 		$(addprefix --target ,$(filter-out load,$(TARGET))) --seed $(SEED) $(if $(FIRST),--first $(FIRST)) \
 		$(if $(AGAIN),--again) $(FILES)

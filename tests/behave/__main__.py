@@ -23,6 +23,7 @@ import compare
 import files
 import kubernetes.run
 import lab
+import lifecycle.run
 import project
 import report
 import sides
@@ -37,6 +38,8 @@ def main() -> int:
     # So that the lab is removed then, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     options = arguments()
+    if options.target == "lifecycle":
+        return lifecycle.run.main(options)
     wanted = files.named(options.files) + (files.corpus(options.corpus, options.seed) if options.corpus else [])
     wanted = wanted[: options.first]
     if options.target == "kubernetes":
@@ -60,11 +63,13 @@ def main() -> int:
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="behave", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("files", nargs="*", metavar="FILE", help="Compose files")
+    parser.add_argument("files", nargs="*", metavar="FILE", help="Compose files, or sequences for `lifecycle`")
     parser.add_argument("--corpus", type=pathlib.Path, help="folder with files.tsv: repository, path")
-    parser.add_argument("--seed", type=int, default=1, help="of the random order of the corpus")
-    parser.add_argument("--first", type=int, metavar="N", help="only the first N files")
-    parser.add_argument("--target", choices=["muster", "kubernetes"], default="muster", help="what to compare")
+    parser.add_argument("--seed", type=int, default=1, help="of the order of the corpus, or of the first sequence")
+    parser.add_argument("--first", type=int, metavar="N", help="only the first N files, or N generated sequences")
+    targets = ["muster", "lifecycle", "kubernetes"]
+    parser.add_argument("--target", choices=targets, default="muster", help="what to compare")
+    parser.add_argument("--jobs", type=int, choices=range(1, 13), default=6, metavar="N", help="runs at a time (6)")
     parser.add_argument("--results", type=pathlib.Path, help="JSON lines; files that are in it are not run again")
     parser.add_argument("--again", action="store_true", help="run those again that were not the same")
     default = lab.REPOSITORY / "target/debug/muster"
@@ -77,7 +82,6 @@ def arguments() -> argparse.Namespace:
         default=os.environ.get("REFERENCE") or None,
         help="results of another run, whose observations of Docker Compose are reused",
     )
-    group.add_argument("--jobs", type=int, choices=range(1, 13), default=6, metavar="N", help="files at a time (6)")
     options = parser.parse_args()
     if (options.kompose or options.reference) and options.target != "kubernetes":
         parser.error("--kompose and --reference need --target kubernetes")

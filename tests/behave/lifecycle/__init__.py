@@ -1,0 +1,1 @@
+"""Compares sequences of commands under Docker Compose and under muster."""

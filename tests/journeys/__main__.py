@@ -1,0 +1,106 @@
+"""Takes real apps through their life on machines that `muster host add` sets up, from a laptop.
+
+usage: python3 -m tests.journeys [APP…]    (`make journeys`)
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import pathlib
+import signal
+import sys
+
+from tests.behave.lab import REPOSITORY
+from tests.examples.cluster import check, eventually
+
+from .apps import APPS, App
+from .machines import Machines
+
+
+def install(app: App) -> None:
+    app.install()
+    app.write("first")
+    check(app.read() == {"first"}, f"{app.name} serves when `up` returns")
+
+
+def update(app: App) -> None:
+    app.prepare_update()
+    app.muster("up")
+    check(app.is_updated() and app.read() == {"first"}, f"{app.name} is updated, with its data")
+
+
+def break_update(app: App) -> None:
+    file, right, wrong = app.mistake()
+    app.edit(file, right, wrong)
+    done = app.machines.muster(app.folder, "up")
+    check(done.code == 1 and "rolled back" in done.errors, f"a mistake in {app.name} fails `up`")
+    check(app.complaint in done.errors, "it shows the app's own message")
+    check(app.is_updated() and app.read() == {"first"}, "the previous version serves again")
+    app.edit(file, wrong, right)
+    app.muster("up")
+    app.write("second")
+
+
+def recover(app: App) -> None:
+    def answers() -> bool:
+        try:
+            return app.is_updated()
+        except RuntimeError:
+            return False
+
+    eventually(f"{app.name} answers", answers)
+    check(app.read() == {"first", "second"}, f"{app.name} is back by itself, with its data")
+
+
+def restore(app: App) -> None:
+    app.muster("backup", "run", app.name)
+    app.write("regretted")
+    if app.name == "gitea":
+        listed = app.muster("backup", "ls") + app.muster("restore", "--dry-run", "--volume", "./postgres")
+        check("./postgres" in listed and "gitea_" not in listed, "backups call folders by their names")
+    app.muster("restore", "--yes")
+    check(app.read() == {"first", "second"}, f"{app.name} has the data of its backup when `restore` returns")
+
+
+def take_down(app: App) -> None:
+    # Gitea has only folders, which survive `-v`.
+    app.muster("down", *(["-v"] if app.name == "gitea" else []))
+    app.muster("up")
+    check(app.read() == {"first", "second"}, f"{app.name} has its data after `down` and `up`")
+    app.muster("down")
+
+
+def journey(machines: Machines, apps: list[App]) -> None:
+    for app in apps:
+        for step in (install, update, break_update):
+            step(app)
+    print("all machines lose their power", flush=True)
+    machines.cut_power()
+    for app in apps:
+        recover(app)
+    (machines.results / "password").write_text("only-for-tests")
+    repository = ["/mnt/nas", "--password-file", "password", "--no-schedule"]
+    machines.muster(machines.results, "backup", "set", *repository).success("backup set")
+    for app in apps:
+        restore(app)
+        take_down(app)
+
+
+def main() -> None:
+    # Exit through Python, so that the machines are removed.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parser = argparse.ArgumentParser("journeys", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="APP", help=f"some of {', '.join(APPS)} (all)")
+    names = parser.parse_args().names or list(APPS)
+    if unknown := set(names) - set(APPS):
+        parser.error(f"unknown app: {', '.join(unknown)}; choose from {', '.join(APPS)}")
+    results = REPOSITORY / "target/journeys"
+    print(f"journeys: the commands and their output are in {results}/commands.log", flush=True)
+    with Machines(pathlib.Path(os.environ.get("MUSTER") or REPOSITORY / "target/debug/muster"), results) as machines:
+        journey(machines, [APPS[name](machines) for name in names])
+    print("journeys: all passed")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,6 @@
+ARG REGISTRY
+FROM $REGISTRY/django:5.2
+ENV DJANGO_SETTINGS_MODULE=notes.settings
+WORKDIR /app
+COPY notes notes
+USER nobody

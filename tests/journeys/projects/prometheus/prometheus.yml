@@ -1,0 +1,3 @@
+scrape_configs:
+  - job_name: first
+    static_configs: [{ targets: ["localhost:9090"] }]
