@@ -28,6 +28,7 @@ source "$HERE/visits.sh"
 source "$HERE/wan.sh"
 source "$HERE/dashboard.sh"
 source "$HERE/redeploy.sh"
+source "$HERE/downtime.sh"
 source "$HERE/compile.sh"
 source "$HERE/burst.sh"
 source "$HERE/restarts.sh"
@@ -40,7 +41,7 @@ readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/t
 
 usage() {
   cat >&2 <<'USAGE'
-usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
+usage: bench.sh [FIGURE…]       figures: start failover memory redeploy downtime config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
                                 standby pauses takeover snapshots burst restarts gossip
                                 examples web visits dashboard install deaths scale build updates (all of these; the
@@ -52,6 +53,7 @@ environment:
   ROUNDS   of most groups; the median is printed (5)
   BURST_RATE  requests a second after the jump of `burst` (10000)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
+  DOWNTIME_ROUNDS  the same of `downtime` (7)
   SCALE_HOSTS  simulated hosts of `scale` (1000)
   SOAK_S   seconds of `soak` (1800)
   STANDBY_FILES  files of `standby` (1000000)
@@ -287,9 +289,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths scale build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy downtime config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths scale build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|downtime|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

@@ -103,7 +103,7 @@ those that it can see in the file, and `up` the others.
 | an update fails | [restores the previous version](../guides/updates.md#when-an-update-fails) | the app stays up |
 | you remove a service from the file | removes its containers, and keeps its volumes | the file describes the whole app |
 | `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
-| you edit a mounted file on a laptop | sends it with the next `up` | the container is on another machine |
+| you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers) | the container may be on another machine |
 | a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |
 | you edit a laptop's folder that a service writes to | [does not copy it again](../guides/data.md#folders-of-a-laptop) | that would overwrite its data |
 
