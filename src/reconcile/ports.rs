@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Desired;
 use muster_model::{Container, Deployment, Health, Protocol, SealedRevision, ServiceName};
 
-/// Maximum number of ports of a replica to probe. Most ports of a range are only opened on demand.
+/// Maximum number of ports probed per replica. Most ports in a range are only opened on demand.
 const PROBED_PORTS_MAX: usize = 8;
 
 /// What a closed port means for its replica.
@@ -22,7 +22,7 @@ pub enum PortNeed {
 }
 
 impl PortNeed {
-    /// Returns true if a closed port can keep its replica from being ready.
+    /// Returns true if the port can block readiness while it is closed.
     pub(crate) fn may_block(self) -> bool {
         match self {
             Self::Observed | Self::Public => false,

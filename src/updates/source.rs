@@ -27,7 +27,7 @@ pub fn resolve(state: &State, revision: &mut Revision) {
     // An older host would drop the label with the next `up`, and so replace the container.
     let may_label = outdated_host(state).is_none();
     for (service, deployment) in revision.all_deployments_mut() {
-        // The job of `muster run` gets the image that `up` would give its service.
+        // A one-off job uses the same image that `up` would use for its service.
         let one_off_of = deployment.container.labels.get(ONE_OFF_LABEL).map(ServiceName::new);
         let is_from_file = is_from_file || one_off_of.is_some();
         let before = last_good(state, &app, one_off_of.as_ref().unwrap_or(service));

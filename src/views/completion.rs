@@ -308,7 +308,7 @@ pub(super) fn stuck_networks(view: &ClusterView<'_>, app: &AppName) -> Vec<Strin
     warnings
 }
 
-/// Returns true if there is a failure that needs a user: a one-shot service failed, a container cannot be created, a
+/// Returns true if a failure needs manual intervention: a one-shot service failed, a container cannot be created, a
 /// health check cannot run, or a replica keeps crashing. Excludes updates that are about to be rolled back.
 pub(super) fn has_failed(
     view: &ClusterView<'_>,

@@ -116,7 +116,7 @@ fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
     })
 }
 
-/// Returns a service that a return to `old` would change into a version that has never been ready.
+/// Returns a service that rolling back to `old` would revert to a version that was never ready.
 fn never_ready<'s>(state: &'s State, old: &SealedRevision) -> Option<&'s ServiceName> {
     let winner = state.winner(&old.app).filter(|winner| winner.intent == Intent::Run)?;
     state.plan(&old.app)?.never_ready.iter().find_map(|(id, services)| {
@@ -128,7 +128,7 @@ fn never_ready<'s>(state: &'s State, old: &SealedRevision) -> Option<&'s Service
     })
 }
 
-/// Returns true if two revisions differ in more than the jobs that `muster run` has added.
+/// Returns true if two revisions differ, ignoring one-off jobs added by `muster run`.
 fn differs(one: &SealedRevision, other: &SealedRevision) -> bool {
     let jobs = one.jobs.iter().chain(&other.jobs);
     let one_offs =

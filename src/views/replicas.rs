@@ -9,7 +9,7 @@ use muster_model::{
 /// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
 const RESTART_DELAY_MAX: u64 = 90;
 
-/// Returns on which host a replica failed to start, so that it was not moved.
+/// Explains a failed move, naming the host on which the replica did not start.
 pub(super) fn failed_move(
     view: &ClusterView<'_>,
     plan: &Plan,

@@ -116,7 +116,7 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
     Ok(Outcome::Done)
 }
 
-/// Returns the name that backups have for a folder such as `./data`. Other names stay as they are.
+/// Resolves a folder such as `./data` to its name in backups. Other names are returned unchanged.
 async fn resolve(app: &str, name: String, client: &Client) -> Result<String, CliError> {
     let Some(path) = name.strip_prefix("./") else { return Ok(name) };
     let stand_in = format!("{app}_{}", folder_key(path.trim_end_matches('/')));

@@ -65,7 +65,7 @@ pub(super) fn complaints(detail: &AppDetail, age: Duration) -> Vec<ErrorMessage>
     replicas(detail, age).map(complaint).collect()
 }
 
-/// Returns the result of a command whose other goals are reached, or `None` if a port may still open.
+/// Returns the final result for an otherwise ready app, or `None` if a port may still open.
 pub(super) fn result(detail: &AppDetail, age: Duration) -> Option<Result<(), CliError>> {
     if replicas(detail, age.min(AGE_MAX)).next().is_some() {
         return None;

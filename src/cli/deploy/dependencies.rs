@@ -1,5 +1,5 @@
 //! Waits for the dependencies of a service before `muster run` starts it. Otherwise, the run would wait in the cluster
-//! even for one that has failed, and start whenever that is repaired.
+//! even after a dependency failed, and start unexpectedly once that is fixed.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

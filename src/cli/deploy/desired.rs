@@ -56,7 +56,7 @@ pub(crate) struct DesiredApp {
     pub(crate) is_offline: bool,
     /// See [`TranslatedProject::inactive`].
     pub(crate) inactive: BTreeSet<ServiceName>,
-    /// Whether the user has agreed that services get other data for their folders.
+    /// Whether the user has confirmed switching a folder to different data.
     pub(crate) may_switch_data: bool,
 }
 
@@ -148,7 +148,7 @@ impl DesiredApp {
         let mut revision = options.revision(&self.translation, current.as_ref(), is_partial)?;
         let is_inactive = |name: &ServiceName| self.inactive.contains(name);
         if let Some(current) = current.filter(|it| it.deployments.keys().any(is_inactive)) {
-            // One that is failing would fail this command too.
+            // Keeping a failing service would make this command fail too.
             let detail = client.app(&current.app).await?;
             let mut kept = self.inactive.clone();
             kept.retain(|name| failed_replicas(&detail).all(|it| it.replica.service != *name));

@@ -1,4 +1,4 @@
-//! Stops a service from silently getting other data than before. With Docker Compose, `./data` is one folder wherever the
+//! Prevents a service from silently switching to different data. With Docker Compose, `./data` is one folder wherever the
 //! command runs, and can be renamed. In a cluster, it may be a volume, a folder of a host, or files of this machine.
 
 use super::desired::DesiredApp;
@@ -28,7 +28,7 @@ pub(super) async fn confirm(
     client: &Client,
     context: &Context,
 ) -> Result<(), CliError> {
-    // Nobody could answer for a Git source.
+    // Git deployments are unattended, so there is nobody to ask.
     if wanted.may_switch_data || wanted.source.is_none() {
         return Ok(());
     }

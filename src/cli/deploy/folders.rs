@@ -162,11 +162,11 @@ pub(crate) async fn send(
     Ok(copied)
 }
 
-/// The subjects that a plan has for the folders that [`send`] has copied.
+/// Plan subjects of the folders copied by [`send`].
 pub(crate) struct Copied(Vec<String>);
 
 impl Copied {
-    /// Corrects a later plan, which takes their volumes for older data.
+    /// Marks them as copied in the plan, which would otherwise report their new volumes as existing data.
     pub(crate) fn mark(&self, preview: &mut PlanPreview) {
         for change in preview.changes.iter_mut().filter(|it| self.0.contains(&it.subject)) {
             "copied from this machine".clone_into(&mut change.reason);

@@ -59,7 +59,7 @@ pub(crate) enum Until<'a> {
 }
 
 impl Until<'_> {
-    /// Returns the age up to which replicas have to listen, for a command that has waited this long.
+    /// Returns the maximum age of replicas whose ports are checked, given how long the command has waited.
     fn listeners(self, waited: Duration) -> Option<Duration> {
         match self {
             Self::Serving(_) | Self::Ready => Some(Duration::MAX),

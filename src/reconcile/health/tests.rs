@@ -155,7 +155,7 @@ fn readiness_survives_agent_restart_until_a_check_fails() {
     assert_eq!(bench.machine.ready("c"), Some(Verdict::Failing));
 }
 
-/// Ports with the delay in seconds until a program opens them; `None` means never.
+/// Seconds until the program opens each port; `None` means never.
 type PortDelays<'a> = &'a [(u16, Option<u64>)];
 
 /// Returns for how many seconds to wait for a program.
