@@ -131,9 +131,8 @@ fn stopped_container_on_an_old_copy_does_not_block_a_takeover() {
         "MUSTER volume mv shop_data {new} && MUSTER exec -T db sh -c 'echo new >>/data/log'"
     ))
     .success();
-    wait_for("the standby copy has the last write", LONG_TIMEOUT, || {
-        run("copy=$(docker volume inspect -f {{.Mountpoint}} shop_data.standby) && grep -r new $copy").code == 0
-    });
+    // The files of a first copy appear before it is complete, and an incomplete one cannot take over.
+    await_round(&cluster, &[&old]);
     cluster.control(&["kill", &new]);
     wait_for("the copy is promoted", LONG_TIMEOUT, || {
         run("MUSTER volume promote -y shop_data").code == 0
