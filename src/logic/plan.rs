@@ -6,7 +6,7 @@
 //! - Existing replicas: [`eviction`] leaves them in place, [`rejoin`] handles hosts that come back, [`moves`] cancels
 //!   moves that fail, and [`global`] removes duplicate replicas of global services.
 //! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other
-//!   specs.
+//!   specs, and [`probation`] catches those that crash later.
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`dependencies`]) and one-time
 //!   init containers ([`one_time_init`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`]
 //!   keeps replicas with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose
@@ -32,10 +32,12 @@ mod one_time_init;
 mod place;
 mod pods;
 mod preferences;
+mod probation;
 mod rebalance;
 mod rejoin;
 pub mod reload;
 pub(super) mod replica_data;
+mod replica_failure;
 mod requests;
 mod rollout;
 mod rollout_health;
@@ -89,7 +91,8 @@ pub fn decide(
 ) -> Decision {
     let previous = view.plans.get(app).copied();
     let rivals: Vec<&Plan> = previous.map(|plan| view.rivals(plan).collect()).unwrap_or_default();
-    let Evaluation { rollouts, requeue_after: again } = evaluate(view, revision, previous, &rivals);
+    let Evaluation { rollouts, probations, requeue_after: again } =
+        evaluate(view, revision, previous, &rivals);
     let scalings = scalings(view, revision, previous);
     let sizes = sizes(view, revision, previous);
     let (mut wanted, mut formers) = (
@@ -141,7 +144,7 @@ pub fn decide(
         }
     }
     let (again, overruled) = (planner.requeue_after, !planner.concurrent_plans.is_empty());
-    let next = planner.finish(scalings, sizes);
+    let next = Plan { probations, ..planner.finish(scalings, sizes) };
     let stands = !overruled && previous.is_some_and(|previous| same_content(previous, &next));
     Decision { plan: (!stands).then_some(next), again }
 }
@@ -162,6 +165,7 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         retired: _,
         seen: _,
         rollouts,
+        probations,
         undone,
         never_ready,
         scalings,
@@ -192,6 +196,7 @@ fn same_content(a: &Plan, b: &Plan) -> bool {
         && *pins == b.pins
         && *takeovers == b.takeovers
         && *rollouts == b.rollouts
+        && *probations == b.probations
         && *undone == b.undone
         && *never_ready == b.never_ready
         && same_scalings
@@ -484,6 +489,7 @@ impl<'a> Planner<'a> {
             retired,
             seen,
             rollouts: self.rollouts,
+            probations: BTreeMap::new(),
             undone,
             never_ready: never_ready.unwrap_or_default(),
             scalings,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Planner;
-use super::rollout_health::failure;
+use super::replica_failure::failure;
 use super::targets::Target;
 use muster_model::{
     Assignment, Generation, HostId, Liveness, MoveBackoff, ReplicaId, ServiceName, Waiting,

@@ -7,25 +7,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::probation;
 use super::reload::{has_current_files, reload_monitor_period};
+use super::replica_failure::{EXIT_THRESHOLD, failure, keeps_crashing};
 use crate::host::backoff::stable_period;
 use crate::view::ClusterView;
 use muster_model::{
-    Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, PullStatus,
-    ReplicaStatus, Rollout, RolloutOrder, SealedRevision, ServiceName, Stage, UpdatePolicy,
+    Assignment, Deployment, FailureAction, Former, Liveness, Phase, Plan, Probation, PullStatus,
+    Rollout, RolloutOrder, SealedRevision, ServiceName, Stage, UpdatePolicy,
 };
-
-/// Number of exits before a stable run after which a replica counts as failed. A single exit may be caused by a power
-/// failure or an unavailable database.
-const EXIT_THRESHOLD: u32 = 2;
-/// Number of failed attempts to create a container after which it counts as failed: its image does not exist, or the
-/// host rejects it. The first attempts may fail because the hosts with the image are not known yet.
-const CREATE_ATTEMPTS_MAX: u32 = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct Evaluation {
     /// State of each rollout in progress.
     pub(super) rollouts: BTreeMap<ServiceName, Rollout>,
+    /// See [`Plan::probations`].
+    pub(super) probations: BTreeMap<ServiceName, Probation>,
     /// Time after which the result may change without any other event.
     pub(super) requeue_after: Option<Duration>,
 }
@@ -38,7 +35,7 @@ pub(super) fn evaluate(
     rivals: &[&Plan],
 ) -> Evaluation {
     let mut evaluator = Evaluator { view, revision, requeue_after: None };
-    let mut rollouts = BTreeMap::new();
+    let (mut rollouts, mut probations) = (BTreeMap::new(), BTreeMap::new());
     let Some(previous) = previous else { return Evaluation::default() };
     for (service, deployment) in &revision.deployments {
         // Companions are updated and rolled back with their leader.
@@ -62,10 +59,27 @@ pub(super) fn evaluate(
             Some(known) if is_known(&known) => Some(known),
             before => context.start_rollout(view, before),
         };
-        let rollout = rollout.and_then(|rollout| evaluator.next(&context, rollout));
+        let (rollout, on_probation) = match rollout {
+            Some(rollout) => {
+                let from = rollout.from.clone();
+                let next = evaluator.next(&context, rollout);
+                let begun = probation::begin(view, deployment, desired_hash, from);
+                let begun = begun.filter(|_| next.is_none());
+                (next, begun)
+            }
+            None => (None, previous.probations.get(service).cloned()),
+        };
+        let (rollout, on_probation) = match on_probation.filter(|it| it.spec_hash == *desired_hash)
+        {
+            Some(it) => probation::review(view, previous, (service, deployment), it, |how, it| {
+                evaluator.handle_failure(&context, how, it);
+            }),
+            None => (rollout, None),
+        };
         rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
+        probations.extend(on_probation.map(|it| (service.clone(), it)));
     }
-    Evaluation { rollouts, requeue_after: evaluator.requeue_after }
+    Evaluation { rollouts, probations, requeue_after: evaluator.requeue_after }
 }
 
 /// Merges the results of two coordinators that did not know about each other.
@@ -113,7 +127,12 @@ impl<'a> RolloutContext<'a> {
         }
         let old = self.assignments().filter(|a| a.spec_hash != *self.desired_hash && !a.done);
         let mut old = old.peekable();
-        old.peek()?;
+        // A paused update is retried even if all replicas have its spec.
+        let is_retry =
+            |it: &Rollout| it.stage == Stage::Paused && it.spec_hash == *self.desired_hash;
+        if old.peek().is_none() && !before.as_ref().is_some_and(is_retry) {
+            return None;
+        }
         let from = before.map(|before| before.from).or_else(|| former(view, old))?;
         Some(Rollout {
             spec_hash: self.desired_hash.clone(),
@@ -138,6 +157,7 @@ fn former<'a>(view: &ClusterView<'_>, old: impl Iterator<Item = &'a Assignment>)
     let past = |a: &Assignment| Some(&view.last_status(a)?.past);
     let mut working = old.filter(|a| past(a).is_none_or(|past| !past.never_ready)).peekable();
     let oldest = *working.peek()?;
+    let was_crashing = view.last_status(oldest).is_some_and(keeps_crashing);
     // A port that only some replicas open, such as a leader's, cannot be required of all.
     let open = working.filter_map(|a| Some(past(a)?.open_ports.clone()));
     let ports = open.filter(|ports| !ports.is_empty()).reduce(|all, own| &all & &own);
@@ -145,6 +165,7 @@ fn former<'a>(view: &ClusterView<'_>, old: impl Iterator<Item = &'a Assignment>)
         revision: oldest.revision.clone(),
         spec_hash: oldest.spec_hash.clone(),
         ports: ports.unwrap_or_default(),
+        was_crashing,
     })
 }
 
@@ -381,30 +402,4 @@ impl Evaluator<'_> {
         self.requeue_after = Some(self.requeue_after.map_or(left, |again| again.min(left)));
         Verdict::Pending
     }
-}
-
-/// Returns why a new replica has failed, if it has.
-pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
-    let reason = |message: &str| match &status.reason {
-        Some(reason) => format!("{message}: {reason}"),
-        None => message.to_owned(),
-    };
-    let is_unhealthy = status.health == Health::Unhealthy && !status.past.in_start_period;
-    if is_unhealthy && status.phase != Phase::Stopping {
-        // Docker also calls a container unhealthy once it has exited.
-        return Some(match (status.exit_code, status.reason.as_deref()) {
-            (Some(code), None) => format!("exited with code {code}"),
-            (Some(_), Some(_)) => reason("failed"),
-            (None, why) => {
-                format!("is not healthy: {}", why.unwrap_or("its health check is failing"))
-            }
-        });
-    }
-    if status.phase == Phase::Failed && status.container.is_some() {
-        return Some(reason("failed"));
-    }
-    if status.restarts > 0 && status.failures >= EXIT_THRESHOLD {
-        return Some(reason(&format!("keeps crashing (it exited {} times)", status.failures)));
-    }
-    (status.failures >= CREATE_ATTEMPTS_MAX).then(|| reason("cannot start"))
 }

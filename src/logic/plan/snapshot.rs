@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Planner;
-use super::rollout_health::failure;
+use super::replica_failure::failure;
 use crate::network::common::common_networks;
 use crate::volumes::aside::SNAPSHOTS_MAX;
 use crate::volumes::snapshots::{check_in_place, other_users, result_of};

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AppName, BehindProxy, DataSnapshot, GangState, Generation, Hold, HostId, Intent, MoveBackoff,
-    NetworkName, Reload, ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling,
-    ServiceName, Size, Sizing, SnapshotProgress, Takeover, Waiting,
+    NetworkName, Probation, Reload, ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs,
+    Scaling, ServiceName, Size, Sizing, SnapshotProgress, Takeover, Waiting,
 };
 
 /// The plan of an app. It leaves no choices to the hosts that execute it.
@@ -51,6 +51,9 @@ pub struct Plan {
     /// Rollouts that are in progress, paused or rolled back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollouts: BTreeMap<ServiceName, Rollout>,
+    /// The last completed update of each service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub probations: BTreeMap<ServiceName, Probation>,
     /// Stored revisions that were partially rolled back, with a description.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub undone: BTreeMap<RevisionId, String>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::RevisionId;
+use crate::{RevisionId, WallSeconds};
 
 /// How replicas are replaced (`deploy.update_config`, `deploy.rollback_config`).
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -175,6 +175,20 @@ pub struct Former {
     /// The TCP ports on which its replicas accepted connections. Their successors are not ready before they do.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ports: BTreeSet<u16>,
+    /// Whether its replicas kept crashing too, so that crashes say nothing about the new spec.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_crashing: bool,
+}
+
+/// A completed update that still fails if its replicas keep crashing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Probation {
+    /// Hash of the new spec.
+    pub spec_hash: String,
+    /// The previous spec.
+    pub from: Former,
+    /// When it ends. It stays in the plan after that, so that an idle app needs no new plan.
+    pub until: WallSeconds,
 }
 
 /// Stage of a rollout. If two coordinators differ, the later stage applies.
