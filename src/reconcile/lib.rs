@@ -274,6 +274,7 @@ pub struct HostMachine {
     /// Images of successors.
     pulls: BTreeMap<PullKey, Pull>,
     phases: BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
+    last_ports: status::last_ports::LastPorts,
     /// The last reported status of replicas before this agent started, until they are observed.
     recalled: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
     health: HealthMachine,
@@ -307,6 +308,7 @@ impl HostMachine {
             not_reloaded: BTreeMap::new(),
             pulls: BTreeMap::new(),
             phases: BTreeMap::new(),
+            last_ports: Default::default(),
             recalled: BTreeMap::new(),
             now: Moment(0),
             deadline: None,

@@ -1,6 +1,7 @@
 //! The status of replicas that a host reports to others.
 
 mod history;
+pub(super) mod last_ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -85,6 +86,7 @@ impl HostMachine {
             }
         }
         self.phases.retain(|key, _| present.contains(key));
+        self.last_ports.carry_over(all.values_mut().flatten());
         all
     }
 

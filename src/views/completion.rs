@@ -268,10 +268,15 @@ fn monitor_time_left(
     assignment: &Assignment,
 ) -> Duration {
     let status = view.status(assignment).filter(|status| status.ready && !assignment.done);
-    let Some(status) = status.filter(|status| status.health != Health::Healthy) else {
-        return Duration::ZERO;
+    let is_public = !target.deployment.ports.is_empty() || !target.deployment.routes.is_empty();
+    let needed = match status {
+        Some(status) if status.health != Health::Healthy => {
+            stable_period(target.policy.monitor(), status.restarts)
+        }
+        // Other hosts have to learn that it is ready.
+        Some(_) if is_public && view.hosts.len() > 1 => MIN_READY_PERIOD,
+        Some(_) | None => Duration::ZERO,
     };
-    let needed = stable_period(target.policy.monitor(), status.restarts);
     needed.saturating_sub(view.ready_for(assignment))
 }
 

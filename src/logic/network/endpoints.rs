@@ -258,6 +258,25 @@ pub(crate) fn endpoints<'v>(
     silent.filter_map(|a| Some((a, *view.last_status(a)?.addresses.get(network)?))).collect()
 }
 
+/// Like [`endpoints`], for connections that would be refused without one. While the only replica of a service stops
+/// for an update or a restart, it gets them until it exits, as with Docker Compose.
+fn connection_endpoints<'v>(
+    view: &'v ClusterView<'_>,
+    (app, plan): (&'v AppName, &'v Plan),
+    service: &'v ServiceName,
+    network: &'v NetworkName,
+    affinity: Affinity,
+) -> Vec<(&'v Assignment, Ipv4Addr)> {
+    let found = endpoints(view, app, service, network, affinity);
+    match plan.of_service(service) {
+        [only] if found.is_empty() => {
+            let old = view.stopping_predecessor(plan, only);
+            Vec::from_iter(old.and_then(|old| Some((only, *old.addresses.get(network)?))))
+        }
+        _ => found,
+    }
+}
+
 fn services(
     view: &ClusterView<'_>,
     by_client: &BTreeSet<Ipv4Addr>,
@@ -275,8 +294,8 @@ fn services(
             let sticky = by_client.contains(&item.address);
             let affinity = if sticky { Affinity::Client } else { Affinity::None };
             let endpoints =
-                endpoints(view, app, &item.service, &item.network, affinity).into_iter();
-            services.insert(item.address, endpoints.map(|(_, address)| address).collect());
+                connection_endpoints(view, (app, plan), &item.service, &item.network, affinity);
+            services.insert(item.address, endpoints.iter().map(|(_, address)| *address).collect());
         }
     }
     services
@@ -320,8 +339,9 @@ fn published(
             let Some(network) = deployment.networks.keys().next() else { continue };
             for PortRange { first: port, last } in &PortRange::group(&deployment.ports) {
                 let endpoints =
-                    endpoints(view, app, service, network, deployment.affinity).into_iter();
+                    connection_endpoints(view, (app, plan), service, network, deployment.affinity);
                 let mut endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
+                    .into_iter()
                     .filter(|_| !plan.blocks_traffic())
                     .filter(|(a, _)| port.mode == PortMode::Ingress || a.host == *view.me)
                     .map(|(a, address)| (address, target(view, plan, a, port)))

@@ -1,9 +1,10 @@
 //! Determines when a new replica takes over the connections of its predecessor. [`crate::plan`] decides when that one
 //! stops.
 
+use super::targets::deployment_of;
 use crate::host::health::awaited_ports;
 use crate::view::ClusterView;
-use muster_model::{Assignment, Health, Plan, ReplicaId};
+use muster_model::{Assignment, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus};
 
 impl ClusterView<'_> {
     /// Returns true if a replica has passed a check or opened its ports, and has never been restarted. For a replica
@@ -23,6 +24,25 @@ impl ClusterView<'_> {
     /// Returns true if new connections may go to a replica.
     pub(crate) fn accepts_connections(&self, assignment: &Assignment) -> bool {
         self.serves(assignment) && !self.is_superseded(assignment)
+    }
+
+    /// Returns the status of a container that served for this replica on its host, and has not exited yet. With a
+    /// `drain`, it must get no new connections.
+    pub(crate) fn stopping_predecessor(
+        &self,
+        plan: &Plan,
+        next: &Assignment,
+    ) -> Option<&ReplicaStatus> {
+        let drains = deployment_of(self.state, plan, next)?.update.drain_ms.is_some();
+        if drains || self.liveness(&next.host) != Liveness::Alive || !self.reaches(&next.host) {
+            return None;
+        }
+        self.statuses_of(&next.host).find(|old| {
+            // Its host may not have seen the new plan yet.
+            let is_leaving =
+                old.phase == Phase::Stopping || old.ready && old.generation < next.generation;
+            old.replica == next.replica && is_leaving && !old.past.open_ports.is_empty()
+        })
     }
 
     /// Returns true if an old replica only remains as a fallback: its updated successor is serving and reachable.

@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use super::{network_intent, ready};
 use crate::testing::{Cluster, deployment, host, revision};
 use muster_model::{
-    AppName, Attachment, Health, NetworkBlock, NetworkIntent, NetworkName, ReplicaStatus,
+    AppName, Attachment, Health, NetworkBlock, NetworkIntent, NetworkName, Phase, ReplicaStatus,
 };
 
 /// A service on two networks, with a replica on each of two hosts. The second network is internal, and the service has
@@ -120,4 +120,23 @@ fn intent_omits_networks_without_a_local_block() {
     });
     let intent = cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet));
     assert_eq!(intent.networks, BTreeSet::from([BTreeSet::from([local, remote])]));
+}
+
+#[test]
+fn only_replica_gets_connections_while_it_stops() {
+    let n_endpoints = |replicas, drain_ms, ports: &[u16]| {
+        let mut web = deployment("a", replicas);
+        web.update.drain_ms = drain_ms;
+        let mut cluster = Cluster::running(1, revision(1, &[("web", web)]));
+        cluster.report(|status| {
+            (status.phase, status.ready) = (Phase::Stopping, false);
+            status.past.open_ports.extend(ports);
+        });
+        let intent = cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet));
+        intent.services.values().flatten().count()
+    };
+    assert_eq!(n_endpoints(1, None, &[80]), 1);
+    assert_eq!(n_endpoints(1, None, &[]), 0, "it was not ready");
+    assert_eq!(n_endpoints(1, Some(5_000), &[80]), 0, "it drains");
+    assert_eq!(n_endpoints(2, None, &[80]), 0);
 }
