@@ -178,6 +178,14 @@ impl Backend for Agent {
         self.begin_snapshot(&*self.cluster()?, app, request.dry_run).await
     }
 
+    async fn copy_image(
+        &self,
+        app: &AppName,
+        request: muster_api::CopyImage,
+    ) -> Result<(), ApiError> {
+        self.copy_to_service(&*self.cluster()?, app.clone(), request).await
+    }
+
     async fn rehearse(
         &self,
         principal: &Principal,

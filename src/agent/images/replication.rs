@@ -1,18 +1,21 @@
 //! Has another host copy each image that apps need and that is only on this host and in no registry.
-//! [`muster_logic::placement::spare_images`] decides which, when and where.
+//! [`muster_logic::placement::spare_images`] decides which, when and where. Also copies images before a snapshot.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::try_join_all;
 
 use super::logins::login;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
-use muster_api::ApiError;
+use muster_api::{ApiError, CopyImage};
 use muster_logic::placement::spare_images::{
     Schedule, Single, needed_for_bursts, registry_reference, unreplicated,
 };
-use muster_model::PullPolicy;
+use muster_model::{AppName, PullPolicy, ServiceName};
 
 /// How often this host looks for such images.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -47,6 +50,28 @@ pub(crate) async fn prefetch(_: Agent, cluster: Arc<Cluster>) {
 }
 
 impl Agent {
+    /// Has the hosts that run a service copy an image.
+    pub(crate) async fn copy_to_service(
+        &self,
+        cluster: &Cluster,
+        app: AppName,
+        CopyImage { service, image }: CopyImage,
+    ) -> Result<(), ApiError> {
+        let hosts = cluster.core.query(move |core| {
+            let (plan, service) = (core.state().plan(&app), ServiceName::new(service));
+            let replicas = plan.into_iter().flat_map(|plan| plan.of_service(&service));
+            replicas.map(|it| it.host.clone()).collect::<BTreeSet<_>>()
+        });
+        let request = &calls::KeepImage(image);
+        let copies = hosts.await?.into_iter().map(|host| async move {
+            match host == cluster.host {
+                true => cluster.keep_image(&request.0).await,
+                false => Ok(self.call(cluster, &host, request, COPY_TIMEOUT).await.map(drop)?),
+            }
+        });
+        try_join_all(copies).await.map(drop)
+    }
+
     async fn make_spare(&self, cluster: &Cluster, single: Single) {
         let Single { image, may_be_pulled, hosts } = single;
         let reference = image.clone();

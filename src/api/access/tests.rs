@@ -112,6 +112,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/volumes/backups/set", WRITERS),
     ("/v1/volumes/backups/unset", WRITERS),
     ("/v1/apps/{app}/snapshot", WRITERS),
+    ("/v1/apps/{app}/snapshot/image", WRITERS),
     ("/v1/rehearse", WRITERS),
     ("/v1/volumes/witness", ALL),
     ("/v1/volumes/witness/set", WRITERS),

@@ -1,21 +1,26 @@
 //! `muster pull`.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::desired::{DesiredApp, Selection};
+use crate::deploy::follow::POLL_INTERVAL;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
+use crate::ui::slow::explained;
 use muster_api::client::Client;
-use muster_api::{PullImage, PulledImage};
-use muster_model::PullPolicy;
+use muster_api::{CopyImage, PullImage, PulledImage};
+use muster_model::{ContainerSpec, PullPolicy, Revision, normal_reference};
 use muster_translate::Translation;
 
 /// Maximum number of images to pull at the same time.
 const CONCURRENT_PULLS_MAX: usize = 4;
+/// Time in which all hosts learn which of them has pulled an image.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pull the latest versions of an app's images
 ///
@@ -107,6 +112,44 @@ pub(crate) async fn for_up(
     };
     for image in images(translation, is_wanted) {
         pull(client, image, context).await?;
+    }
+    Ok(())
+}
+
+/// Brings new images to the hosts of their services, for an update that stops all services first.
+pub(crate) async fn in_advance(
+    revision: &Revision,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let all = client.images().await?;
+    let present = all.hosts.iter().flat_map(|host| &host.images);
+    let mut present: BTreeSet<String> =
+        present.flat_map(|it| it.image.references.clone()).collect();
+    let mut announced = Instant::now();
+    for (service, deployment) in &revision.deployments {
+        for ContainerSpec { image, pull_policy, .. } in deployment.containers() {
+            let may_pull = *pull_policy != PullPolicy::Never;
+            if may_pull && present.insert(normal_reference(image)) {
+                pull(client, image.clone(), context).await?;
+                announced = Instant::now() + ANNOUNCE_TIMEOUT;
+            }
+            let request = CopyImage { service: service.to_string(), image: image.clone() };
+            let copy = async {
+                loop {
+                    match client.copy_image(&revision.app, &request).await {
+                        Err(error) if !error.is_not_found() && Instant::now() < announced => {
+                            tokio::time::sleep(POLL_INTERVAL).await;
+                        }
+                        result => return result,
+                    }
+                }
+            };
+            let what = format!("the hosts of `{service}` to copy `{image}`");
+            if let Err(error) = explained(&context.printer, &what, copy).await {
+                context.printer.warn(&format!("cannot copy `{image}` in advance: {error}"));
+            }
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::Context;
+use crate::commands::pull;
 use crate::errors::{CliError, if_found};
 use crate::ui::progress_line::ProgressLine;
 use crate::ui::{show, terminal};
@@ -36,7 +37,7 @@ pub(crate) async fn show_plan(
     Ok(!plan.data.is_empty())
 }
 
-/// Has the hosts copy most of the data, and makes the request take the snapshot.
+/// Has the hosts pull new images and copy most of the data, and makes the request take the snapshot.
 pub(crate) async fn prepare(
     request: &mut SubmitRequest,
     client: &Client,
@@ -46,6 +47,7 @@ pub(crate) async fn prepare(
     if !show_plan(app, client, context).await? {
         return Ok(());
     }
+    pull::in_advance(&request.revision, client, context).await?;
     let line = ProgressLine::new(&context.printer, "snapshot");
     line.set_message("copying the data while the app runs");
     let result = client.prepare_snapshot(app, &PrepareSnapshot::default()).await;

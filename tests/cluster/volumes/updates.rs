@@ -147,3 +147,32 @@ fn rehearsal_resolves_its_services_but_cannot_reach_the_real_app() {
         .shell("h1", &folder, "VERSION=2 MUSTER up --rehearse")
         .assert_exit(1, "| no way to the real app");
 }
+
+#[test]
+fn new_image_reaches_its_host_before_a_snapshot_stops_the_app() {
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let text = "services:
+  store:
+    image: ${IMAGE:-busybox:1}
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: [data:/data]
+    deploy: {placement: {constraints: [node.hostname == h2]}}
+volumes: {data: {}}
+";
+    let folder = cluster.up("h1", "shop", text, &[]);
+    let settings =
+        "{version: 0.1, storage: {filesystem: {rootdirectory: .}}, http: {addr: ':5600'}}";
+    std::fs::write(folder.join("registry.yml"), settings).expect("the folder is ours");
+    cluster.spawn_in("h1", "registry", &folder, &["docker-registry", "serve", "registry.yml"]);
+    let run = |line: &str| {
+        cluster.shell("h1", &folder, &format!("export IMAGE=127.0.0.1:5600/store:2; {line}"))
+    };
+    run("docker commit $(docker create busybox:1) $IMAGE").success();
+    wait_for("the registry has it", SHORT_TIMEOUT, || run("docker push $IMAGE").code == 0);
+    let began = cluster.shell("h2", &folder, "date +%s.%N").success();
+    run("docker rmi $IMAGE && MUSTER up --snapshot").success();
+    let filters = "--filter event=load --filter event=die --format {{.Action}}";
+    let events = format!("docker events --since {began} --until $(date +%s) {filters} | uniq");
+    assert_eq!(cluster.shell("h2", &folder, &events).success(), "load\ndie");
+}

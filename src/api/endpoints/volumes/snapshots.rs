@@ -21,6 +21,10 @@ endpoints! {
         fn prepare_snapshot(app: &AppName, request: PrepareSnapshot) -> SnapshotPlan, unsupported: "take snapshots" {
             POST "/v1/apps/{app}/snapshot", Change, timeout: COPY_TIMEOUT;
         }
+        /// Copies an image to the hosts that run a service, so that it is there when a snapshot has stopped the app.
+        fn copy_image(app: &AppName, request: CopyImage) -> (), unsupported: "copy images in advance" {
+            POST "/v1/apps/{app}/snapshot/image", Change, timeout: COPY_TIMEOUT;
+        }
         /// Starts a revision as a separate, isolated app on a clone of the current data. The app itself is not changed.
         fn rehearse(principal: &Principal, request: Rehearse) -> Rehearsal, unsupported: "rehearse updates" {
             POST "/v1/rehearse", Change, timeout: COPY_TIMEOUT, handler: rehearse;
@@ -34,6 +38,15 @@ pub struct PrepareSnapshot {
     /// Only list the data.
     #[serde(default)]
     pub dry_run: bool,
+}
+
+/// An image that a service is about to get.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CopyImage {
+    /// Name of the service.
+    pub service: String,
+    /// Reference of an image that a host has.
+    pub image: String,
 }
 
 /// The content of a snapshot.
