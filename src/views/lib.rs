@@ -349,7 +349,8 @@ fn assigned_view(
         });
         shown.stuck = waits.needs_somebody();
     } else if let Some(pull) = view.pull_status(assignment).filter(|pull| !pull.done) {
-        let image = image(view, revision, &assignment.replica.service, None);
+        let service = &assignment.replica.service;
+        let image = image(view, revision, service, revision.container_hash(service));
         let problem = pull.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         shown.reason = Some(format!("pulling `{image}` for its successor{problem}"));
         shown.stuck = pull.failure().is_some();

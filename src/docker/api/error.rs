@@ -83,8 +83,8 @@ pub(super) fn root_cause(message: &str) -> String {
     // A container keeps its first mount point, even after a restore has put a file where Docker had created a folder.
     if let Some(path) = text.split('"').nth(1).filter(|_| text.contains(MOUNT_MISMATCH)) {
         return format!(
-            "`{path}` is a file where the container has a folder, or the reverse; if the path is right, \
-             replace the container with `muster up --force-recreate`"
+            "`{path}` is a folder where the container has a file, or the reverse; Docker creates a folder \
+             if the path is missing. Remove the mount, or correct the path and run `muster up --force-recreate`"
         );
     }
     let text = text.trim_end_matches(": unknown").trim_end_matches('.').trim();

@@ -160,7 +160,8 @@ impl From<ResticError> for ApiError {
         let message = error.to_string();
         match error {
             ResticError::NotRun(reason) if reason.contains("bind source path") => {
-                Self::user(message)
+                let path = reason.rsplit(": ").next().unwrap_or_default().trim_end_matches('.');
+                Self::user(format!("the folder `{path}` does not exist"))
                     .hint("create the folder, or mount its file server on every host")
             }
             ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(message),
