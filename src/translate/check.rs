@@ -27,10 +27,15 @@ pub struct ReportRow {
 /// Returns the cluster's verdict on every key that is in use. Refused keys come first and supported
 /// ones last, each in the order of the file.
 pub fn report(loaded: &Loaded) -> Vec<ReportRow> {
+    report_from(loaded, false)
+}
+
+/// Like [`report`]. With `remote`, the project is deployed from a machine outside the cluster.
+pub fn report_from(loaded: &Loaded, remote: bool) -> Vec<ReportRow> {
     // A system without an agent is never a host. The rest of the context does not affect verdicts.
     let nobody = Context {
         host: HostId::new(""),
-        remote: !muster_os::HAS_AGENT,
+        remote: remote || !muster_os::HAS_AGENT,
         command: String::new(),
         at: WallSeconds(0),
     };

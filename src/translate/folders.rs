@@ -71,6 +71,11 @@ pub(super) fn convert<'p>(
             };
             match kind {
                 PathKind::HostOnly => continue,
+                PathKind::File if files.is_in_written_folder(&path) && mount.read_only => {
+                    let reason = format!("`{shown}` is data in a folder that becomes a volume");
+                    refuse(reason, "mount that folder instead");
+                    continue;
+                }
                 PathKind::File | PathKind::Folder if is_content => {
                     let reason =
                         format!("`{shown}` is too large to be part of the app, or has links");
@@ -99,6 +104,11 @@ pub(super) fn convert<'p>(
                     format!("`{shown}` overlaps with `{other}`, but each becomes a volume");
                 refuse(reason, "mount only the outer folder, or use a named volume");
                 continue;
+            }
+            if checkout.is_none() {
+                let reason = format!("`{shown}` becomes a volume, which only the first `up` fills");
+                let remedy = "copy later changes with `muster cp`";
+                notes.add(format!("services.{name}.volumes"), Verdict::Done, reason, remedy);
             }
             let volume = key(&path, home);
             replace_with_volume(mount, &volume);

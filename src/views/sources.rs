@@ -40,10 +40,11 @@ pub fn view(state: &State, app: &AppName, which: &str) -> Result<SourceView, Api
 /// If it is too large.
 pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), ApiError> {
     let Some(source) = &mut request.source else {
-        // A revision that is new from Git or an older client must not inherit the previous files.
+        // A revision that is new from Git or an older client must not inherit the previous files. `run` only adds
+        // to the app.
         let is_from_file =
             request.folder.is_some() || request.revision.origin.host.as_str().is_empty();
-        request.source = is_from_file.then(Box::default);
+        request.source = (is_from_file && request.command != "run").then(Box::default);
         return Ok(());
     };
     if !source.fits() {

@@ -283,6 +283,33 @@ fn project_gets_repository_files_and_only_its_own_variables() {
 }
 
 #[test]
+fn commit_that_switches_a_folder_to_other_data_fails() {
+    isolated(|| {
+        let (host, repository) = (Host::initialized(), Repository::new());
+        let mounting = |folder| web("nginx:1.27", &format!("volumes: ['{folder}:/data']"));
+        let first = repository.commit("compose.yaml", &mounting("./data"));
+        host.succeeds(&format!("deploy git {}", repository.path()));
+        repository.commit("compose.yaml", &mounting("./storage"));
+        host.refuses("deploy sync shop", "in the cluster's `./data`, but would get");
+        assert_eq!(status(&host).running_commit, Some(first));
+        host.succeeds("down -p shop");
+        host.refuses("deploy sync shop", "first deploy a commit without it");
+        for file in [version(1), mounting("./storage")] {
+            let commit = repository.commit("compose.yaml", &file);
+            host.succeeds("deploy sync shop");
+            assert_eq!(status(&host).running_commit, Some(commit));
+        }
+        let other = Repository::new();
+        other.commit("compose.yaml", &mounting("./storage").replace("web", "wiki"));
+        host.refuses(&format!("deploy git {}", other.path()), "`--yes`");
+        host.succeeds(&format!("deploy git {} --every 2m", repository.path()));
+        host.succeeds("deploy rm shop");
+        host.succeeds("down -v -p shop");
+        host.refuses(&format!("deploy git {}", repository.path()), "`--yes`");
+    });
+}
+
+#[test]
 fn token_grants_repository_access_and_is_never_shown() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());

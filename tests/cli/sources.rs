@@ -102,7 +102,8 @@ fn files_come_back_unchanged_and_an_edit_means_the_same_as_up() {
         write_project(&mut host.sandbox);
         let editor = Editor::new(&host, "otto --role operator");
         for machine in [&laptop, &host.sandbox] {
-            machine.succeeds("up -d");
+            // The cluster still has the laptop's `./data` when the host deploys its own.
+            machine.succeeds("up -d --yes");
             machine.succeeds("config --source -o back");
             for (name, text) in PROJECT {
                 assert_eq!(read(machine, &format!("back/shop/{name}")), text);

@@ -92,7 +92,7 @@ ln -s /usr/local/bin/muster ~/.docker/cli-plugins/docker-muster
 
 ## Different outcomes
 
-What Docker Compose keeps, muster keeps, and what serves there serves here. These are the exceptions. `check` reports
+muster keeps the data that Docker Compose keeps, and runs the apps that it runs, with these exceptions. `check` reports
 those that it can see in the file, and `up` the others.
 
 | if | muster | because |
@@ -103,8 +103,9 @@ those that it can see in the file, and `up` the others.
 | an update fails | [restores the previous version](../guides/updates.md#when-an-update-fails) | the app stays up |
 | you remove a service from the file | removes its containers, and keeps its volumes | the file describes the whole app |
 | `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
-| you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers) | the container may be on another machine |
+| you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers). `restart` only warns | the container may be on another machine |
 | a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |
+| `run --volume` names a folder of a laptop | refuses it | no host has that folder. Use `muster cp` |
 | you edit a laptop's folder that a service writes to | [does not copy it again](../guides/data.md#folders-of-a-laptop) | that would overwrite its data |
 
 ## Scripts that use `docker`

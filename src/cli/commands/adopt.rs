@@ -154,7 +154,7 @@ impl Takeover<'_> {
             source,
             is_offline: false,
             inactive,
-            may_switch_data: true,
+            is_data_confirmed: true,
         };
         if self.is_dry_run {
             let mut wanted = desired(translation);

@@ -320,7 +320,7 @@ async fn await_unchanged(
     let silent = context.silent();
     let running = stream::iter(stacks).map(async |stack| {
         let (app, until) = (&stack.preview.app, args.until(&stack.desired.monitored));
-        let result = follow_current(&silent, app, until, args.timeout).await;
+        let result = follow_current(&silent, app, until, Some(args.timeout)).await;
         result.map_err(|error| error.within(app.as_str()))
     });
     running.buffered(args.parallel.into()).collect().await

@@ -9,7 +9,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer::{self, Paint};
 use crate::ui::show;
 use muster_kubernetes::RealDisk;
-use muster_translate::check::{ReportRow, Summary, report};
+use muster_translate::check::{ReportRow, Summary, report_from};
 use muster_translate::{Note, Verdict};
 
 /// Maximum length of a line, however wide the terminal is.
@@ -54,7 +54,7 @@ struct CheckOutput<'a> {
 pub(crate) fn run(args: CheckArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let loaded = load::load(&global.merge(args.project), &[], Some(context))?;
     let rows = match args.target {
-        Target::Cluster => report(&loaded),
+        Target::Cluster => report_from(&loaded, context.remote().is_some()),
         Target::Kubernetes => {
             muster_kubernetes::report(&loaded, &RealDisk, &Default::default()).rows
         }

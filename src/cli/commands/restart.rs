@@ -1,11 +1,15 @@
 //! `muster restart`.
 
+use std::collections::BTreeSet;
+
+use data_encoding::BASE64;
+
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::lifecycle::{ServiceArgs, parse_grace, request_action, required};
+use crate::deploy::lifecycle::{Change, ServiceArgs, parse_grace, request_action, required};
 use crate::errors::{CliResult, Outcome};
-use muster_api::edits;
-use muster_model::ContainerAction;
+use muster_api::{CURRENT_SOURCE, SourceView, edits};
+use muster_model::{ContainerAction, relative_to};
 
 /// Restart the containers of services
 ///
@@ -32,10 +36,34 @@ pub(crate) async fn run(args: RestartArgs, global: ProjectArgs, context: &Contex
     if !args.no_deps {
         change.names = edits::with_followers(&change.revision, change.names);
     }
+    warn_of_edits(&mut change, context).await;
     for (_, deployment) in change.selected() {
         if deployment.held.take().is_none() {
             request_action(deployment, ContainerAction::restart(args.timeout));
         }
     }
     change.submit("restart", "restarted", args.chosen, context).await
+}
+
+/// Names the mounted files that were edited since the last `up`. With Docker Compose, a restart would read them.
+async fn warn_of_edits(change: &mut Change, context: &Context) {
+    let files = change.selected().flat_map(|(_, it)| &it.container.files);
+    let deployed = files.filter(|file| file.mount.is_some()).map(|file| file.content.clone());
+    let deployed: BTreeSet<String> = deployed.collect();
+    if deployed.is_empty() {
+        return;
+    }
+    // Git apps have no source, and a missing hint must not prevent a restart.
+    let stored = context.client().source(&change.revision.app, CURRENT_SOURCE).await;
+    let Ok(SourceView { source, .. }) = stored else { return };
+    for (path, file) in &source.files {
+        let is_mounted = file.access.is_some() && deployed.contains(&file.content);
+        let is_edited = || std::fs::read(path).is_ok_and(|now| BASE64.encode(&now) != file.content);
+        if is_mounted && is_edited() {
+            let name = relative_to(path, &source.directory).unwrap_or(path);
+            context.printer.warn(&format!(
+                "`./{name}` has changed, but a restart keeps the deployed version; send it with `muster up`"
+            ));
+        }
+    }
 }

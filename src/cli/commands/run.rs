@@ -146,8 +146,7 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
     if args.build || load::has_service(&project, &args.service, &client).await? {
         let selection = Selection::new(ProjectArgs::default(), vec![args.service], args.no_deps);
         let mut wanted = DesiredApp::load(selection, project, "run", context).await?;
-        wanted.confirm_data(context).await?;
-        wanted.may_switch_data = true;
+        wanted.confirm_data(false, context).await?;
         let mode = if args.build { Mode::Always } else { Mode::Missing };
         build_images(context, &client, &mut wanted.translation, mode).await?;
         if is_compose {

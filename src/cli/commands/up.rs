@@ -126,7 +126,7 @@ pub(super) struct CommonArgs {
     /// Number of replicas of a service, instead of that in the file
     #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::parse_target)]
     scale: Vec<(String, u32)>,
-    /// Do not ask before a service gets other data for a folder such as `./data`
+    /// Do not ask before switching a folder such as `./data` to different data
     #[arg(short = 'y', long)]
     yes: bool,
 }
@@ -234,7 +234,6 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         ..ApplyOptions::default()
     };
     let mut wanted = DesiredApp::load(selection, global, command, context).await?;
-    wanted.may_switch_data = yes;
     let client = context.client();
     if args.dry_run {
         let (preview, _) = wanted.preview(&client, &options).await?;
@@ -245,6 +244,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         return Ok(Outcome::Done);
     }
     autostart::ensure_agent(context, &client).await?;
+    wanted.confirm_data(yes, context).await?;
     let mode = match (build, no_build) {
         (true, _) => Mode::Always,
         (false, true) => Mode::Never,
@@ -353,13 +353,13 @@ pub(crate) async fn prepare_request(
 
 /// Like [`prepare_request`], but returns the plan instead of showing it.
 pub(crate) async fn plan_request(
-    wanted: DesiredApp,
+    mut wanted: DesiredApp,
     (options, pulls_all): (&ApplyOptions, bool),
     command: &str,
     client: &Client,
     context: &Context,
 ) -> Result<(SubmitRequest, PlanPreview), CliError> {
-    wanted.confirm_data(context).await?;
+    wanted.confirm_data(false, context).await?;
     let revision = wanted.revision(client, options).await?;
     registry::share(&revision, client, context).await?;
     pull::for_up(&wanted.translation, pulls_all, client, context).await?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::load;
+use crate::deploy::{folder_owner, load};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
@@ -108,6 +108,13 @@ async fn resolve(name: String, context: &Context) -> Result<String, CliError> {
     if !found.is_empty() && muster_compose::has_project(&here) {
         let app = load::app_name(&ProjectArgs::default())?;
         found.retain(|view| view.volume.app.as_ref() == Some(&app));
+        let other = folder_owner::other_project(&app, &here, &context.client()).await?;
+        if let Some((other, view)) = other.zip(found.first()) {
+            let message = format!("the cluster's `{path}` belongs to the project in `{other}`");
+            let name = &view.volume.name;
+            return Err(CliError::user(message)
+                .hint(format!("run the command there, or name the volume `{name}`")));
+        }
     }
     let names = BTreeSet::from_iter(found.iter().map(|view| view.volume.name.clone()));
     if names.len() > 1 {

@@ -2,16 +2,23 @@
 //! even after a dependency failed, and start unexpectedly once that is fixed.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
-use super::failure_logs::{failed_replicas, with_logs};
-use super::failures::{failure_of, stall_error};
-use super::follow::STALL_TIMEOUT;
+use super::failure_logs::failed_replicas;
+use super::failures::failure_of;
+use super::follow::{Until, follow_current};
 use crate::Context;
 use crate::errors::CliError;
-use crate::ui::progress_bars::Bars;
-use muster_api::{AppDetail, AppProgress, ReplicaView};
+use muster_api::{AppDetail, ReplicaView};
 use muster_model::{Condition, Dependency, Phase, Revision, ServiceName};
+
+/// The dependencies of a service.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Dependencies {
+    /// Its own required ones.
+    direct: BTreeMap<ServiceName, Dependency>,
+    /// These, and all that they need.
+    all: Vec<ServiceName>,
+}
 
 /// Returns once the conditions of `service` hold. `file` has only that service and the dependencies to wait for.
 ///
@@ -23,37 +30,30 @@ pub(super) async fn await_all(
     service: &ServiceName,
     context: &Context,
 ) -> Result<(), CliError> {
-    let is_awaited = |name: &ServiceName| name != service && file.deployments.contains_key(name);
-    let all = file.deployments.get(service).into_iter().flat_map(|it| &it.depends_on);
-    let awaited: BTreeMap<_, _> =
-        all.filter(|(name, it)| it.required && is_awaited(name)).collect();
-    if awaited.is_empty() {
+    let all: Vec<_> = file.deployments.keys().filter(|name| *name != service).cloned().collect();
+    let own = file.deployments.get(service).map(|it| it.depends_on.clone());
+    let mut direct = own.unwrap_or_default();
+    direct.retain(|name, it| it.required && all.contains(name));
+    if direct.is_empty() {
         return Ok(());
     }
-    let (client, began) = (context.client(), Instant::now());
-    let mut updates = AppProgress::new(&client, &file.app);
-    let mut progress = Bars::new(&context.printer);
-    let (detail, error) = loop {
-        let mut detail = updates.next().await?;
-        detail.replicas.retain(|it| it.current && is_awaited(&it.replica.service));
-        detail.services.retain(|it| is_awaited(&it.service));
-        if awaited.iter().all(|(name, dependency)| holds(&detail, name, dependency)) {
-            break (None, None);
+    follow_current(context, &file.app, Until::Met(&Dependencies { direct, all }), None).await
+}
+
+impl Dependencies {
+    /// Removes everything else from the state of an app.
+    pub(super) fn narrow(&self, detail: &mut AppDetail) {
+        detail.replicas.retain(|it| it.current && self.all.contains(&it.replica.service));
+        detail.services.retain(|it| self.all.contains(&it.service));
+    }
+
+    /// Returns the result if waiting is over. `detail` has been [narrowed](Self::narrow).
+    pub(super) fn result(&self, detail: &AppDetail) -> Option<Result<(), CliError>> {
+        if self.direct.iter().all(|(name, dependency)| holds(detail, name, dependency)) {
+            return Some(Ok(()));
         }
-        progress.update(&detail);
-        let has_failed = detail.failed && failed_replicas(&detail).next().is_some();
-        let error = match has_failed {
-            true => Some(failure_of(failed_replicas(&detail), &file.app)),
-            false => stall_error(&detail).filter(|_| began.elapsed() >= STALL_TIMEOUT),
-        };
-        if error.is_some() {
-            break (Some(detail), error);
-        }
-    };
-    progress.finish(detail.as_ref());
-    match detail.zip(error) {
-        Some((detail, error)) => Err(with_logs(error, &client, &detail).await),
-        None => Ok(()),
+        let has_failed = detail.failed && failed_replicas(detail).next().is_some();
+        has_failed.then(|| Err(failure_of(failed_replicas(detail), &detail.summary.app)))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::errors::{CliError, if_found};
 use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
-use muster_api::{PlanPreview, Refusal, edits};
+use muster_api::{Advice, PlanPreview, Refusal, edits};
 use muster_model::{AppSource, Intent, SealedRevision, ServiceName};
 use muster_translate::Translation;
 
@@ -56,8 +56,8 @@ pub(crate) struct DesiredApp {
     pub(crate) is_offline: bool,
     /// See [`TranslatedProject::inactive`].
     pub(crate) inactive: BTreeSet<ServiceName>,
-    /// Whether the user has confirmed switching a folder to different data.
-    pub(crate) may_switch_data: bool,
+    /// Whether [`Self::confirm_data`] has passed.
+    pub(crate) is_data_confirmed: bool,
 }
 
 impl DesiredApp {
@@ -96,7 +96,7 @@ impl DesiredApp {
             source,
             is_offline,
             inactive,
-            may_switch_data: false,
+            is_data_confirmed: false,
         })
     }
 
@@ -118,6 +118,8 @@ impl DesiredApp {
             |refusal: &Refusal| refusal.image.as_ref().is_some_and(|i| missing.contains(i));
         preview.refusals.retain(|refusal| !unbuilt(refusal));
         preview.notes.extend(folders::notes(self, &revision, client).await?);
+        let switches = folder_switch::describe(self, client).await?.into_iter();
+        preview.notes.extend(switches.map(|message| Advice { message, hint: None }));
         Ok((preview, missing))
     }
 
@@ -157,8 +159,16 @@ impl DesiredApp {
         Ok(revision.into())
     }
 
-    /// See [`folder_switch::confirm`].
-    pub(crate) async fn confirm_data(&self, context: &Context) -> Result<(), CliError> {
-        folder_switch::confirm(self, &context.client(), context).await
+    /// Runs [`folder_switch::confirm`] once.
+    pub(crate) async fn confirm_data(
+        &mut self,
+        yes: bool,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        if !self.is_data_confirmed {
+            folder_switch::confirm(self, yes, context).await?;
+            self.is_data_confirmed = true;
+        }
+        Ok(())
     }
 }

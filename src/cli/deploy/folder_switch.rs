@@ -1,14 +1,15 @@
 //! Prevents a service from silently switching to different data. With Docker Compose, `./data` is one folder wherever the
 //! command runs, and can be renamed. In a cluster, it may be a volume, a folder of a host, or files of this machine.
 
+use std::collections::BTreeMap;
+
 use super::desired::DesiredApp;
+use super::folder_owner::{self, Project};
 use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
-use muster_api::CURRENT_SOURCE;
 use muster_api::client::Client;
-use muster_compose::has_project;
-use muster_model::{ContainerSpec, Intent, Mount, MountSource, Revision, is_within};
+use muster_model::{ContainerSpec, Intent, Mount, MountSource, Revision, clean_path, is_within};
 
 /// A mount whose data changes.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,64 +19,108 @@ struct Switch {
     volume: Option<String>,
 }
 
-/// Asks before a project replaces the data behind a folder, unless the user has agreed already.
+/// Asks before a project replaces the data behind a folder. With `yes`, only warns.
 ///
 /// # Errors
 ///
 /// If the user declines, or there is no terminal.
 pub(super) async fn confirm(
     wanted: &DesiredApp,
-    client: &Client,
+    yes: bool,
     context: &Context,
 ) -> Result<(), CliError> {
-    // Git deployments are unattended, so there is nobody to ask.
-    if wanted.may_switch_data || wanted.source.is_none() {
-        return Ok(());
+    let messages = describe(wanted, &context.client()).await?;
+    let is_git = wanted.source.is_none();
+    if messages.is_empty() || yes || !is_git && terminal::can_prompt() {
+        messages.iter().for_each(|message| context.printer.warn(message));
+        return terminal::confirm(messages.is_empty() || yes, &context.printer).await;
     }
-    let new = &wanted.translation.revision;
-    let old = match if_found(client.revision(&new.app).await)? {
-        Some(old) if old.intent != Intent::Run => {
-            if_found(client.revision_at(&new.app, "previous").await)?
-        }
-        old => old,
-    };
-    let mut found = old.map(|old| switches(&old, new, &wanted.folder)).unwrap_or_default();
-    if found.iter().any(|switch| switch.volume.is_some()) {
-        let all = client.volumes().await?;
-        let names = || all.hosts.iter().flat_map(|host| &host.volumes).map(|it| &it.volume.name);
-        let may_exist = |name: &String| !all.silent.is_empty() || names().any(|it| it == name);
-        found.retain(|switch| switch.volume.as_ref().is_none_or(may_exist));
-    }
-    if let Some(other) = other_project(wanted, client).await {
-        let message = format!(
-            "app `{}` has the data of the project in `{other}`; if this is another one, give it its own `name`",
-            new.app
-        );
-        found.push(Switch { message, volume: None });
-    }
-    let complaint = |switch: Switch| ErrorMessage { message: switch.message, hint: None };
-    let mut complaints: Vec<ErrorMessage> = found.into_iter().map(complaint).collect();
-    let Some(last) = complaints.last_mut() else { return Ok(()) };
-    if terminal::can_prompt() {
-        complaints.iter().for_each(|complaint| context.printer.warn(&complaint.message));
-        return terminal::confirm(false, &context.printer).await;
-    }
-    last.hint = Some(
-        "deploy from the same place and with the same mount as before, or accept this with `muster up --yes`, which \
-         keeps the old data"
-            .to_owned(),
-    );
-    Err(CliError { kind: Kind::User, complaints, excerpt: None })
+    let complaint = |message| ErrorMessage { message, hint: None };
+    let complaints = messages.into_iter().map(complaint).collect();
+    Err(CliError { kind: Kind::User, complaints, excerpt: None }.hint(if is_git {
+        "keep the mount as it was; to switch, first deploy a commit without it, which deletes no data"
+    } else {
+        "if you intend this, run `muster up --yes`, which deletes no data"
+    }))
 }
 
-/// Returns the folder that the app was deployed from, if that is another project on this machine with the same name.
-async fn other_project(wanted: &DesiredApp, client: &Client) -> Option<String> {
-    wanted.translation.folders.first()?;
-    let source = client.source(&wanted.translation.revision.app, CURRENT_SOURCE).await.ok()?.source;
-    let [old, new] =
-        [&source.directory, &wanted.folder].map(|path| std::fs::canonicalize(path).ok());
-    let is_other = source.remote && !source.folders.is_empty() && old != new && has_project(&old?);
-    is_other.then_some(source.directory)
+/// Describes each way in which services would get other data than before.
+///
+/// # Errors
+///
+/// If the agent does not respond.
+pub(super) async fn describe(
+    wanted: &DesiredApp,
+    client: &Client,
+) -> Result<Vec<String>, CliError> {
+    let new = &wanted.translation.revision;
+    let project =
+        wanted.source.as_ref().filter(|it| !it.folders.is_empty()).map(|source| Project {
+            translation: &wanted.translation,
+            source,
+            folder: wanted.folder.as_ref(),
+            is_partial: !wanted.selected.is_empty(),
+        });
+    let Some(current) = if_found(client.revision(&new.app).await)? else {
+        let Some(project) = &project else { return Ok(Vec::new()) };
+        return Ok(Vec::from_iter(folder_owner::renamed_from(project, client).await?));
+    };
+    let current: &Revision = &current;
+    let previous = match current.intent {
+        Intent::Remove => if_found(client.revision_at(&new.app, "previous").await)?,
+        Intent::Run | Intent::RemoveWithVolumes => None,
+    };
+    let last_run = previous.as_deref().or(Some(current)).filter(|it| it.intent == Intent::Run);
+    let mut found = last_run.map(|old| switches(old, new, &wanted.folder)).unwrap_or_default();
+    // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
+    let has_kept = current.intent == Intent::Remove
+        || current.volumes.keys().any(|name| current.folder_of_volume(name).is_some());
+    if last_run.is_none() && has_kept || found.iter().any(|switch| switch.volume.is_some()) {
+        let all = client.volumes().await?;
+        let views = || all.hosts.iter().flat_map(|host| &host.volumes);
+        let may_exist =
+            |name: &String| !all.silent.is_empty() || views().any(|it| it.volume.name == *name);
+        if last_run.is_none() {
+            let own = views().filter(|it| it.volume.app.as_ref() == Some(&new.app));
+            let kept = own.filter_map(|it| Some((it.volume.name.clone(), it.folder.clone()?)));
+            let listed = current.volumes.keys().filter(|name| may_exist(name));
+            let listed = listed.filter_map(|it| Some((it.clone(), current.folder_of_volume(it)?)));
+            found = switches_from_kept(&kept.chain(listed).collect(), wanted);
+        }
+        found.retain(|switch| switch.volume.as_ref().is_none_or(may_exist));
+    }
+    let mut messages: Vec<String> = found.into_iter().map(|switch| switch.message).collect();
+    if let Some(project) = &project {
+        messages.extend(folder_owner::other_than(project, last_run, client).await?);
+    }
+    Ok(messages)
+}
+
+/// Like [`switches`], if no revision says any more who mounted the `kept` folders, which are by name in Docker.
+fn switches_from_kept(kept: &BTreeMap<String, String>, wanted: &DesiredApp) -> Vec<Switch> {
+    let new = &wanted.translation.revision;
+    let added = new.volumes.iter().filter(|(_, spec)| !kept.contains_key(&spec.name));
+    let added = added.filter_map(|(key, _)| Some((key, new.folder_of_volume(key)?))).next();
+    let is_bound = |path: &str| {
+        let mut mounts = new.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+        mounts.any(|it| matches!(&it.source, MountSource::Bind { path: own, .. } if own == path))
+    };
+    let unused = kept.iter().filter(|(name, _)| new.volumes.values().all(|it| it.name != **name));
+    let switch = |(name, folder): (&String, &String)| {
+        let path = clean_path(&format!("{}/{folder}", wanted.folder));
+        let next = match added.clone() {
+            _ if is_bound(&path) => ProjectPath::HostFolder(&path),
+            _ if wanted.source.as_ref().is_some_and(|it| it.mounts.contains(&path)) => {
+                ProjectPath::Files
+            }
+            added => added.map(|(key, folder)| ProjectPath::Volume { key, folder })?,
+        };
+        let (app, next) = (&new.app, next.describe());
+        let message =
+            format!("app `{app}` has data in the cluster's `{folder}`, but would get {next}");
+        Some(Switch { message, volume: Some(name.clone()) })
+    };
+    unused.filter_map(switch).collect()
 }
 
 /// Returns the mounts whose data changes. `home` is the project folder of `new`.
@@ -84,21 +129,21 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
     for (service, deployment) in &new.deployments {
         let Some(before) = old.deployments.get(service) else { continue };
         for Mount { target, source, .. } in &before.container.mounts {
-            let next = Next::at(target, &deployment.container, new, home);
+            let next = ProjectPath::at(target, &deployment.container, new, home);
             let (was, volume) = match (source, &next) {
                 (MountSource::Volume { name, .. }, Some(next)) if next.key() != Some(name) => {
                     let Some(folder) = old.folder_of_volume(name) else { continue };
                     let volume = old.volume_names(name, 0, None).into_iter().next();
                     (format!("the cluster's `{folder}`"), volume)
                 }
-                (MountSource::Bind { path, .. }, Some(Next::Volume { folder, .. }))
+                (MountSource::Bind { path, .. }, Some(ProjectPath::Volume { folder, .. }))
                     if path.ends_with(folder.trim_start_matches('.')) =>
                 {
                     (format!("`{path}` on a host"), None)
                 }
                 _ => continue,
             };
-            let Some(next) = next.as_ref().map(Next::describe) else { continue };
+            let Some(next) = next.as_ref().map(ProjectPath::describe) else { continue };
             let message =
                 format!("`{service}` has its data for `{target}` in {was}, but would get {next}");
             found.push(Switch { message, volume });
@@ -108,13 +153,13 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
 }
 
 /// What a path of the project becomes.
-enum Next<'a> {
+enum ProjectPath<'a> {
     Volume { key: &'a String, folder: String },
     HostFolder(&'a str),
     Files,
 }
 
-impl<'a> Next<'a> {
+impl<'a> ProjectPath<'a> {
     /// Returns `None` if the container has no path of the project at this target.
     fn at(
         target: &str,
@@ -145,9 +190,9 @@ impl<'a> Next<'a> {
 
     fn describe(&self) -> String {
         match self {
-            Self::Volume { folder, .. } => format!("a separate copy of this machine's `{folder}`"),
+            Self::Volume { folder, .. } => format!("a separate copy of the project's `{folder}`"),
             Self::HostFolder(path) => format!("the folder `{path}` of this host"),
-            Self::Files => "the files of this machine".to_owned(),
+            Self::Files => "the files of the project".to_owned(),
         }
     }
 }

@@ -76,9 +76,7 @@ impl FolderVolume<'_> {
             ),
             (true, _) => (
                 format!("the cluster has its own `{name}`, so this folder is not copied again"),
-                Some(
-                    "copy files with `muster cp`, or add `:ro` if services only read it".to_owned(),
-                ),
+                Some("copy files with `muster cp`".to_owned()),
             ),
         };
         Some(Advice { message, hint })
@@ -121,7 +119,7 @@ pub(crate) async fn send(
     revision: &SealedRevision,
     client: &Client,
     context: &Context,
-) -> Result<Copied, CliError> {
+) -> Result<CopiedFolders, CliError> {
     let found = find(wanted, revision, client).await?;
     let line = |Advice { message, hint }| match hint {
         Some(hint) => format!("{message}; {hint}"),
@@ -132,7 +130,7 @@ pub(crate) async fn send(
         one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
     }
     let new: Vec<&FolderVolume<'_>> = found.iter().filter(|volume| volume.is_copied()).collect();
-    let copied = Copied(new.iter().map(|one| format!("folder {}", one.name)).collect());
+    let copied = CopiedFolders(new.iter().map(|one| format!("folder {}", one.name)).collect());
     if new.is_empty() {
         return Ok(copied);
     }
@@ -163,9 +161,9 @@ pub(crate) async fn send(
 }
 
 /// Plan subjects of the folders copied by [`send`].
-pub(crate) struct Copied(Vec<String>);
+pub(crate) struct CopiedFolders(Vec<String>);
 
-impl Copied {
+impl CopiedFolders {
     /// Marks them as copied in the plan, which would otherwise report their new volumes as existing data.
     pub(crate) fn mark(&self, preview: &mut PlanPreview) {
         for change in preview.changes.iter_mut().filter(|it| self.0.contains(&it.subject)) {

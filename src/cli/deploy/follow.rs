@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::closed_ports;
+use super::dependencies::Dependencies;
 use super::failure_logs::with_logs;
 use super::failures::{failure, rollout_error, stall_error, status_hint, with_unready};
 use super::start_tracker::StartTracker;
@@ -56,15 +57,17 @@ pub(crate) enum Until<'a> {
     Removed,
     /// The replicas that use some volumes are running, and have proven stable.
     Using(&'a VolumeUsers),
+    /// The conditions in `depends_on` of a service hold, in whichever revision.
+    Met(&'a Dependencies),
 }
 
 impl Until<'_> {
     /// Returns the maximum age of replicas whose ports are checked, given how long the command has waited.
-    fn listeners(self, waited: Duration) -> Option<Duration> {
+    fn port_check_age(self, waited: Duration) -> Option<Duration> {
         match self {
             Self::Serving(_) | Self::Ready => Some(Duration::MAX),
             Self::Settled | Self::Using(_) => Some(waited + CLOCK_TOLERANCE),
-            Self::Started | Self::Removed => None,
+            Self::Started | Self::Removed | Self::Met(_) => None,
         }
     }
 }
@@ -91,7 +94,7 @@ pub(crate) async fn follow_current(
     context: &Context,
     app: &AppName,
     until: Until<'_>,
-    limit: Duration,
+    timeout: Option<Duration>,
 ) -> Result<(), CliError> {
     let client = context.client();
     let AppSummary { revision, sequence, intent, .. } = client.app(app).await?.summary;
@@ -99,7 +102,7 @@ pub(crate) async fn follow_current(
         return Err(removed_error(app));
     }
     let submitted = Submitted { revision, sequence, changed: false, stored: 0, alive: 0 };
-    let goal = Goal { app, submitted: &submitted, until, timeout: Some(limit) };
+    let goal = Goal { app, submitted: &submitted, until, timeout };
     follow(context, &client, &goal).await.map(drop)
 }
 
@@ -145,6 +148,8 @@ pub(crate) async fn follow(
                 silent.clear();
                 if let Until::Using(users) = goal.until {
                     detail.replicas.retain(|replica| users.includes(replica));
+                } else if let Until::Met(dependencies) = goal.until {
+                    dependencies.narrow(&mut detail);
                 }
                 // Do not show the state of an older revision.
                 if has_revision(&detail, goal) {
@@ -163,7 +168,9 @@ pub(crate) async fn follow(
                 }
                 let goal = &Goal { submitted: &submitted, ..*goal };
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
-                if let (Some(Ok(())), Some(age)) = (&end, goal.until.listeners(started.elapsed())) {
+                if let (Some(Ok(())), Some(age)) =
+                    (&end, goal.until.port_check_age(started.elapsed()))
+                {
                     let is_known = !closed_ports::may_be_outdated(&detail, started.elapsed());
                     end = closed_ports::result(&detail, age).filter(|_| is_known);
                     silent = closed_ports::complaints(&detail, age);
@@ -272,6 +279,9 @@ fn evaluate(
     if !has_revision(detail, goal) {
         return None;
     }
+    if let Until::Met(dependencies) = goal.until {
+        return dependencies.result(detail);
+    }
     if summary.revision != submitted.revision {
         let message = format!("app `{}` was changed by someone else in the meantime", goal.app);
         let hint = format!("check its current state with `muster ps -p {}`", goal.app);
@@ -307,13 +317,8 @@ fn evaluate(
     if detail.failed {
         return Some(Err(failure(detail, goal.app)));
     }
-    let serves = match goal.until {
-        Until::Serving(monitored) => {
-            !detail.watched.is_empty()
-                && !detail.watched.iter().any(|name| monitored.contains(name))
-        }
-        Until::Ready | Until::Settled | Until::Started | Until::Removed | Until::Using(_) => false,
-    };
+    let serves = matches!(goal.until, Until::Serving(monitored)
+        if !detail.watched.is_empty() && !detail.watched.iter().any(|it| monitored.contains(it)));
     (detail.settled || serves).then_some(Ok(()))
 }
 

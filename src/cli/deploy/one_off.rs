@@ -63,7 +63,10 @@ pub(crate) async fn prepare(
     folders::send(wanted, &revision, &client, context).await?;
     if has_changed {
         let request = SubmitRequest::new(revision, winner.map(|it| it.id().clone()), "run");
-        let request = SubmitRequest { folder: Some(wanted.folder.clone()), ..request };
+        let mut source = wanted.source.clone().filter(|_| current.is_none()).map(Box::new);
+        source.iter_mut().for_each(|source| source.deduplicate(&request.revision));
+        let (folder, source) = (Some(wanted.folder.clone()), source.filter(|it| it.fits()));
+        let request = SubmitRequest { folder, source, ..request };
         apply(context, &client, request, Wait::No).await?;
         context.set_interrupt_hint("nothing was run");
     }

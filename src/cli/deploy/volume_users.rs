@@ -53,7 +53,7 @@ impl WaitArgs {
         if users.all.is_empty() {
             return Ok(());
         }
-        follow_current(context, app, Until::Using(&users), self.timeout).await
+        follow_current(context, app, Until::Using(&users), Some(self.timeout)).await
     }
 }
 

@@ -27,6 +27,8 @@ pub(crate) struct Progress<'p> {
     bars: BTreeMap<Key, ProgressBar>,
     /// Last message for each replica.
     last_messages: BTreeMap<Key, String>,
+    /// Failures that have been printed. Each retry would repeat them in every phase.
+    failures: BTreeSet<(Key, u32, String)>,
 }
 
 /// State of a replica or service.
@@ -60,7 +62,8 @@ impl<'p> Progress<'p> {
     }
 
     fn named(printer: &'p Printer, name: Name) -> Self {
-        Self { printer, name, bars: BTreeMap::new(), last_messages: BTreeMap::new() }
+        let (bars, last_messages, failures) = Default::default();
+        Self { printer, name, bars, last_messages, failures }
     }
 
     /// Shows the current state of the replicas.
@@ -137,6 +140,14 @@ impl<'p> Progress<'p> {
             };
             if self.last_messages.get(&self.key(replica)) == Some(&message) {
                 continue;
+            }
+            let reason = replica.reason.as_ref().and_then(|it| it.split("; retrying").next());
+            let failure = reason.map(|it| (self.key(replica), replica.restarts, it.to_owned()));
+            if let Some(failure) = failure.filter(|_| !replica.ready) {
+                if self.failures.contains(&failure) {
+                    continue;
+                }
+                self.failures.extend((status(replica) == Status::Failed).then_some(failure));
             }
             let name = (self.name)(replica);
             let host = match replica.host.as_str() {

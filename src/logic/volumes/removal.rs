@@ -11,7 +11,8 @@ use super::standby::SUFFIX;
 use super::{folder_of_volume, last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, FOLDER_LABEL, Intent, Liveness, Revision, VolumeSpec, WallSeconds, is_path_name,
+    AppName, FOLDER_LABEL, Intent, Liveness, PROJECT_FOLDER_LABEL, Revision, VolumeSpec,
+    WallSeconds, is_path_name,
 };
 use muster_reconcile::RemovalOrder;
 
@@ -31,6 +32,8 @@ pub struct Removal {
     pub copies: BTreeSet<String>,
     /// Volumes that stay because they stand in for a folder, with its path. Docker Compose keeps folders too.
     pub folders: BTreeMap<String, String>,
+    /// The project folder on a laptop that these came from.
+    pub project_folder: Option<String>,
 }
 
 impl Removal {
@@ -42,6 +45,8 @@ impl Removal {
                 view.state.winner(app).into_iter().flat_map(|revision| revision.volumes.values());
             let mut removal = Self::default();
             for VolumeSpec { name, labels, .. } in kept {
+                removal.project_folder =
+                    labels.get(PROJECT_FOLDER_LABEL).cloned().or(removal.project_folder);
                 match labels.get(FOLDER_LABEL) {
                     Some(folder) => drop(removal.folders.insert(name.clone(), folder.clone())),
                     None => drop(removal.external.insert(name.clone())),
@@ -69,18 +74,27 @@ impl Removal {
         let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
             own.into_iter().partition(is_shared);
         deleted.retain(|name| view.volume_host(name).is_some());
-        Self { deleted, shared, external, copies: shared_copies(view, app), folders }
+        let source = view.state.source_of(last).map(|(_, source)| source);
+        let project_folder = source.filter(|it| !it.folders.is_empty()).map(|it| it.directory);
+        Self {
+            deleted,
+            shared,
+            external,
+            copies: shared_copies(view, app),
+            folders,
+            project_folder,
+        }
     }
 
     /// Returns the `volumes` of the revision that removes the app: those that stay, marked as external.
     pub fn kept(&self) -> BTreeMap<String, VolumeSpec> {
-        let spec = |name: &String| VolumeSpec {
-            name: name.clone(),
-            external: true,
-            labels: BTreeMap::from_iter(
-                self.folders.get(name).map(|folder| (FOLDER_LABEL.to_owned(), folder.clone())),
-            ),
-            ..VolumeSpec::default()
+        let spec = |name: &String| {
+            let folder = self.folders.get(name);
+            let project = folder.and(self.project_folder.as_ref());
+            let labels = [(FOLDER_LABEL, folder), (PROJECT_FOLDER_LABEL, project)].into_iter();
+            let labels = labels.filter_map(|(key, value)| Some((key.to_owned(), value?.clone())));
+            let (name, labels) = (name.clone(), labels.collect());
+            VolumeSpec { name, external: true, labels, ..VolumeSpec::default() }
         };
         let all = self.shared.iter().chain(&self.external).chain(&self.copies);
         let all = all.chain(self.folders.keys());

@@ -5,6 +5,8 @@ use crate::{MountSource, Revision, sha256_hex};
 
 /// Label of such a volume. Its value is the path as in the Compose file.
 pub const FOLDER_LABEL: &str = "muster.folder";
+/// Label of such a volume in the revision of `down -v`, which keeps no source. Its value is the project folder.
+pub const PROJECT_FOLDER_LABEL: &str = "muster.project-folder";
 /// Number of hexadecimal digits of a path's hash in the key of its volume.
 const HASH_DIGITS: usize = 8;
 

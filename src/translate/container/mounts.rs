@@ -3,7 +3,7 @@
 use crate::extensions::autoscale;
 use crate::scope::Scope;
 use crate::service::{is_global, replica_count};
-use crate::{pods, templates, volumes};
+use crate::{Verdict, pods, templates, volumes};
 use muster_compose::project::{BindOptions, MountType, Service, VolumeMount, parse_bytes};
 use muster_model::{
     FileSpec, Mount, MountSource, Reach, VolumeSpec, is_system_path, leaves_volume,
@@ -46,12 +46,16 @@ pub(crate) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
     (mounts, files)
 }
 
-/// Warns that a service cannot change a file, although the Compose file allows it.
+/// Says how a mounted file that becomes part of the revision differs from a bind mount.
 fn note_read_only(scope: &mut Scope<'_>, volume: &VolumeMount) {
+    let path = scope.relative_path(volume.source.as_deref().unwrap_or_default());
     if !volume.read_only {
-        let path = scope.relative_path(volume.source.as_deref().unwrap_or_default());
         let reason = format!("`{path}` is part of the app, and is mounted read-only");
         scope.approximated("volumes", reason, "use a named volume for data");
+    } else if !scope.service.other.contains_key("x-reload") {
+        let reason = format!("edits of `{path}` arrive with the next `up`, in a new container");
+        let remedy = "to keep the container and send it a signal, add `x-reload`";
+        scope.note("volumes", Verdict::Done, reason, remedy);
     }
 }
 

@@ -22,6 +22,8 @@ const TOTAL_BYTES_MAX: usize = 4 << 20;
 const FILES_MAX: usize = 1000;
 /// Folder from which the images of databases run scripts when they are created.
 const INIT_SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
+/// File name extensions of embedded databases.
+const DATABASE_EXTENSIONS: [&str; 6] = ["db", "sqlite", "sqlite3", "rdb", "aof", "duckdb"];
 
 /// The project files of an app, read when a service first mounts them.
 #[derive(Debug)]
@@ -138,12 +140,17 @@ impl ProjectFiles {
     pub(crate) fn is_writable(&self, source: &str) -> bool {
         let is_file = || match &self.sealed {
             Some(files) => files.contents.contains_key(source),
-            None => Path::new(source).is_file(),
+            None => Path::new(source).is_file() && !is_database(Path::new(source)),
         };
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
         let is_apart = |other: &str| self.remote && source != other && is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
         self.excluded.iter().any(|other| overlaps(other) && !is_apart(other))
+    }
+
+    /// Returns true if a service may write to a folder that contains a path.
+    pub(crate) fn is_in_written_folder(&self, source: &str) -> bool {
+        self.excluded.iter().any(|other| other != source && is_within(source, other))
     }
 
     /// Reads a file or folder. Returns `None` if it is missing, empty or too large, or contains more than files.
@@ -237,6 +244,12 @@ fn is_config(metadata: &Metadata, content: Vec<u8>) -> bool {
     let is_private = cfg!(windows) || Stat::of(metadata).mode & 0o077 == 0;
     let text = String::from_utf8(content);
     !is_private && text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
+}
+
+/// Returns true for a file that is certainly data, of which this machine only has an old copy.
+fn is_database(path: &Path) -> bool {
+    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    DATABASE_EXTENSIONS.contains(&extension)
 }
 
 fn entry(path: &Path, name: String, metadata: &Metadata, remote: bool) -> Option<Entry> {

@@ -77,7 +77,9 @@ fn read_only_mounts_are_embedded_in_the_revision() {
     assert!(files(&translation).iter().all(|file| file.secret), "viewers cannot read them");
     let web = deployment_of(&translation, "web");
     assert!(!web.has_binds(), "it can run on any host");
-    assert_eq!(translation.notes, []);
+    let note = &translation.notes[0];
+    assert_eq!(note.reason, "edits of `./conf` arrive with the next `up`, in a new container");
+    assert!(translation.notes.iter().all(|note| note.verdict == Verdict::Done));
 }
 
 #[test]
@@ -187,8 +189,10 @@ fn writable_folder_on_a_remote_client_becomes_a_volume() {
 #[test]
 fn untransferable_remote_mount_is_refused_with_a_remedy() {
     let folder = folder();
+    fs::write(folder.path().join("conf/app.db"), "SQLite").unwrap();
     for (web, expected) in [
         (&["empty:/empty"][..], "no host has the file `./empty`"),
+        (&["conf:/a", "conf/app.db:/b:ro"], "`./conf/app.db` is data in a folder"),
         (&["conf:/a", "conf/more:/b"], "`./conf/more` overlaps with"),
     ] {
         let refusals = with_mounts(folder.path(), web, &[], true).refusals;

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use crate::support::{Cluster, CommandOutput, SHORT_TIMEOUT, repository_file, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, repository_file, wait_for,
+};
 
 /// A project on a cluster.
 struct Project<'c> {
@@ -37,8 +39,10 @@ fn assert_says(output: &CommandOutput, texts: &[&str]) {
 fn up_tells_slow_programs_from_broken_ones() {
     let cases = [
         slow_crash,
+        late_crash,
         never_working,
         slow_start,
+        slow_stop,
         default_check,
         missing_tool,
         closed_port,
@@ -74,6 +78,23 @@ volumes: { data: }
     assert_says(&project.run("MUSTER ps"), &["| no database"]);
 }
 
+/// The new version serves for longer than `up` watches it.
+fn late_crash(cluster: &Cluster) {
+    let file = "services:
+  app:
+    image: busybox:1
+    command: sh -c 'echo $LIFE >index.html; httpd -p 80; sleep $LIFE; echo out of handles; exit 1'
+    stop_signal: SIGKILL
+    ports: ['8083:80']
+";
+    let project = Project::new(cluster, "late", file);
+    project.run("LIFE=1d MUSTER up && LIFE=25 MUSTER up").success();
+    wait_for("the old version is back", LONG_TIMEOUT, || {
+        cluster.page("h1", 8083).as_deref() == Some("1d\n")
+    });
+    assert_says(&project.run("LIFE=1d MUSTER ps"), &["keeps crashing", "| out of handles"]);
+}
+
 fn never_working(cluster: &Cluster) {
     let file = "services: { app: { image: 'busybox:1', init: true, command: 'sh -c \"echo $MISTAKE; exit 1\"' } }";
     let project = Project::new(cluster, "never", file);
@@ -102,6 +123,30 @@ volumes: { data: }
     project.run("V=1 MUSTER up").assert_exit(0, "its health check is failing: wget: ");
     project.run("V=2 MUSTER up").success();
     assert_eq!(project.run("V=2 MUSTER exec -T web cat /data/starts").success(), "1\n2");
+}
+
+/// It serves until it has finished its work, and has to stop before its successor starts.
+fn slow_stop(cluster: &Cluster) {
+    let file = r#"services:
+  web:
+    image: busybox:1
+    command:
+      - sh
+      - -c
+      - echo $V >index.html; httpd -p 80; trap 'echo stopping >index.html' TERM; until rm /data/done; do sleep 1; done
+    stop_grace_period: 5m
+    ports: ["8084:80"]
+    volumes: [./data:/data]
+"#;
+    let project = Project::new(cluster, "lingering", file);
+    project.run("V=1 MUSTER up").success();
+    for command in ["up", "restart"] {
+        project.run(&format!("V=2 MUSTER {command} --detach")).success();
+        for (page, then) in [("stopping\n", "touch data/done"), ("2\n", "true")] {
+            wait_for(page, LONG_TIMEOUT, || cluster.page("h1", 8084).as_deref() == Some(page));
+            project.run(then).success();
+        }
+    }
 }
 
 /// Docker would not run this check before the test is over.
@@ -172,6 +217,7 @@ fn commands_use_the_files_as_they_are_now() {
     let cases = [
         laptop_folders,
         new_migration,
+        edited_file,
         run_before_up,
         profiles_and_dependencies,
         pruned_image,
@@ -204,16 +250,27 @@ volumes: { cache: }
     laptop("MUSTER volume prune --dry-run | grep laptop_").assert_exit(1, "");
     let listed = laptop("MUSTER volume ls").success();
     assert!(listed.contains("./data") && !listed.contains("laptop_"), "{listed}");
+    let variants = "sed s/data:/typo:/ compose.yaml >typo.yaml && sed s,:/data,:/data:ro, compose.yaml >ro.yaml";
+    laptop(&format!("touch data/seed && {variants} && mkdir -p other/laptop")).success();
+    let assert_guarded = |other_data: &str| {
+        cluster.shell("h1", &folder, "MUSTER up").assert_exit(1, other_data);
+        cluster.shell("h1", &folder, "MUSTER run --rm app true").assert_exit(1, other_data);
+        laptop("MUSTER -f typo.yaml up").assert_exit(1, other_data);
+        laptop("MUSTER -f ro.yaml up").assert_exit(1, other_data);
+        laptop("cp compose.yaml other/laptop && cd other/laptop && MUSTER up")
+            .assert_exit(1, "has the data of the project in");
+        laptop("cd other/laptop && MUSTER volume rm --yes ./data")
+            .assert_exit(1, "belongs to the project in");
+    };
+    assert_guarded("has data in the cluster's `./data`, but would get");
     laptop("MUSTER up").success();
     assert_eq!(laptop("MUSTER exec -T app cat /data/only-copy").success(), "start\nstart");
-    // Each of these would give the service other data.
     let other_data = "has its data for `/data` in the cluster's `./data`, but would get";
-    cluster.shell("h1", &folder, "MUSTER up").assert_exit(1, other_data);
-    cluster.shell("h1", &folder, "MUSTER run --rm app true").assert_exit(1, other_data);
-    laptop("sed s/data:/typo:/ compose.yaml >typo.yaml && MUSTER -f typo.yaml up")
-        .assert_exit(1, other_data);
-    laptop("mkdir -p other/laptop && cp compose.yaml other/laptop && cd other/laptop && MUSTER up")
-        .assert_exit(1, "has the data of the project in");
+    assert_guarded(other_data);
+    laptop("cd other/laptop && MUSTER up --yes").assert_exit(0, "has the data of the project in");
+    laptop("mv other/laptop other/renamed && cd other/renamed && MUSTER up")
+        .assert_exit(1, "if you renamed that folder, add `name: laptop`");
+    laptop("MUSTER up").assert_exit(1, "would take it over");
     laptop("MUSTER run --rm --volume ./dumps:/dumps app true").assert_exit(1, "`muster cp`");
     laptop("MUSTER down -v && MUSTER volume rm --yes ./data").success();
     assert!(!laptop("MUSTER volume ls -q").success().contains("laptop_"));
@@ -235,6 +292,19 @@ fn new_migration(cluster: &Cluster) {
         .run("touch sql/002.sql && MUSTER up")
         .assert_exit(0, "run it again with `muster start seed`");
     assert!(project.run("MUSTER logs migrate").success().contains("002.sql"));
+}
+
+fn edited_file(cluster: &Cluster) {
+    let file = "services:
+  web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, volumes: ['./site.conf:/site.conf:ro'] }
+  tool: { image: 'busybox:1', command: 'true', profiles: [tools] }
+";
+    let project = Project::new(cluster, "edited", file);
+    let unchanged = project.run("echo 1 >site.conf && MUSTER up && MUSTER restart");
+    assert!(unchanged.code == 0 && !unchanged.stderr.contains("has changed"), "{unchanged:?}");
+    project.run("MUSTER run --rm tool").success();
+    project.run("echo 2 >site.conf && MUSTER restart").assert_exit(0, "`./site.conf` has changed");
+    assert_eq!(project.run("MUSTER up && MUSTER exec -T web cat /site.conf").success(), "2");
 }
 
 fn run_before_up(cluster: &Cluster) {

@@ -96,8 +96,10 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
     if args.dry_run {
         return Ok(Outcome::Done);
     }
-    if !args.approve && status::takes_over(&plan, &client).await? {
-        context.printer.say(&format!("this will change app `{}`, which is running", plan.app));
+    if !args.approve && status::takes_over(&plan, &request.url, &client).await? {
+        context
+            .printer
+            .say(&format!("this will take over the existing app `{}` with its data", plan.app));
         terminal::confirm(args.yes, &context.printer).await?;
     }
     let app = plan.app;

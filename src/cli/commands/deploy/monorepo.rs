@@ -40,12 +40,15 @@ pub(super) async fn follow(request: GitRequest, options: &Options, context: &Con
     }
     let mut changed = Vec::new();
     for plan in plans.values().filter(|_| !request.approve) {
-        changed.extend(status::takes_over(plan, &client).await?.then(|| plan.app.clone()));
+        changed.extend(
+            status::takes_over(plan, &request.url, &client).await?.then(|| plan.app.clone()),
+        );
     }
     if !changed.is_empty() {
-        context
-            .printer
-            .say(&format!("this will change running apps: {}", show::quoted_list(&changed)));
+        context.printer.say(&format!(
+            "this will take over existing apps with their data: {}",
+            show::quoted_list(&changed)
+        ));
         terminal::confirm(options.yes, &context.printer).await?;
     }
     context.set_interrupt_hint(STATUS_HINT);

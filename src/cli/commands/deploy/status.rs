@@ -161,13 +161,28 @@ fn print_summary(plan: &GitPlan, context: &Context) {
     print_notes(&plan.notes, context);
 }
 
-/// Returns true if the plan changes a running app that follows no branch yet.
-pub(super) async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
-    if plan.from.is_none() || plan.changes.is_empty() {
+/// Returns true if the repository at `url` would change a running app that follows no branch yet, or get folders that
+/// hold the data of another source.
+pub(super) async fn takes_over(
+    plan: &GitPlan,
+    url: &str,
+    client: &Client,
+) -> Result<bool, CliError> {
+    let source = client.git_sources().await?.into_iter().find(|git| git.app == plan.app);
+    if plan.changes.is_empty() || source.as_ref().is_some_and(|source| source.url == url) {
         return Ok(false);
     }
-    let is_running = client.apps().await?.iter().any(|app| app.app == plan.app);
-    Ok(is_running && !client.git_sources().await?.iter().any(|git| git.app == plan.app))
+    if source.is_none() {
+        if plan.from.is_some() && client.apps().await?.iter().any(|app| app.app == plan.app) {
+            return Ok(true);
+        }
+        if !plan.changes.iter().any(|change| change.subject.starts_with("folder ")) {
+            return Ok(false);
+        }
+    }
+    let all = client.volumes().await?;
+    let mut volumes = all.hosts.iter().flat_map(|host| &host.volumes);
+    Ok(volumes.any(|it| it.folder.is_some() && it.volume.app.as_ref() == Some(&plan.app)))
 }
 
 /// Prints the newest commit of a branch with its subject, and the keys of an SSH server that are trusted from now on.

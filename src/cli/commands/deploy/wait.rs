@@ -56,7 +56,7 @@ impl WaitArgs {
         {
             let left = self.timeout.saturating_sub(start.elapsed());
             if is_superseded(&client, app, sequence).await {
-                follow_current(context, app, Until::Ready, left).await?;
+                follow_current(context, app, Until::Ready, Some(left)).await?;
             } else {
                 let submitted =
                     Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };

@@ -1,0 +1,155 @@
+//! Tells which project on this machine the cluster's `./data` of an app came from. The cluster finds it by the name of
+//! the app, but two project folders can have the same name, and a renamed one has another.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use crate::errors::{CliError, if_found};
+use muster_api::client::{Client, ClientError};
+use muster_api::{CURRENT_SOURCE, ErrorKind, SourceView};
+use muster_compose::has_project;
+use muster_model::{AppName, AppSource, Intent, PROJECT_FOLDER_LABEL, Revision};
+use muster_translate::Translation;
+
+/// A project on a laptop that is about to be deployed, with folders that become volumes.
+pub(super) struct Project<'p> {
+    pub(super) translation: &'p Translation,
+    pub(super) source: &'p AppSource,
+    pub(super) folder: &'p Path,
+    /// Whether only some of its services are selected.
+    pub(super) is_partial: bool,
+}
+
+/// The project on a laptop whose folders became the volumes of an app.
+struct Owner {
+    directory: String,
+    /// The home folder of its user, if that is known.
+    home: Option<String>,
+    /// When the app was last changed.
+    changed: SystemTime,
+}
+
+impl Owner {
+    async fn of(app: &AppName, client: &Client) -> Result<Option<Self>, CliError> {
+        let Some(current) = if_found(client.revision(app).await)? else { return Ok(None) };
+        let changed = UNIX_EPOCH + Duration::from_secs(current.origin.at.0 + 1);
+        if current.intent == Intent::RemoveWithVolumes {
+            let mut labels = current.volumes.values().map(|spec| &spec.labels);
+            let directory = labels.find_map(|labels| labels.get(PROJECT_FOLDER_LABEL).cloned());
+            return Ok(directory.map(|directory| Self { directory, home: None, changed }));
+        }
+        match client.source(app, CURRENT_SOURCE).await {
+            Ok(SourceView { source: AppSource { directory, home, folders, .. }, .. }) => {
+                Ok((!folders.is_empty()).then_some(Self { directory, home, changed }))
+            }
+            // It comes from Git, or from a version that kept no source.
+            Err(ClientError::Refused(error)) if error.kind != ErrorKind::Cluster => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns true if it is still on this machine, and is not `here`.
+    fn is_beside(&self, here: &Path) -> bool {
+        let here = fs::canonicalize(here).ok();
+        fs::canonicalize(&self.directory).is_ok_and(|own| has_project(&own) && Some(own) != here)
+    }
+
+    fn is_gone(&self) -> bool {
+        !Path::new(&self.directory).exists()
+    }
+
+    /// Returns true if a folder was created after the app's last change, as a fresh checkout is. Renaming does not count.
+    fn predates(&self, folder: &Path) -> bool {
+        fs::metadata(folder).and_then(|it| it.created()).is_ok_and(|at| at >= self.changed)
+    }
+}
+
+/// Returns the folder of the project that has the data of an app, if it is on this machine and is not `here`.
+///
+/// # Errors
+///
+/// If the agent does not respond.
+pub(crate) async fn other_project(
+    app: &AppName,
+    here: &Path,
+    client: &Client,
+) -> Result<Option<String>, CliError> {
+    Ok(Owner::of(app, client).await?.filter(|it| it.is_beside(here)).map(|it| it.directory))
+}
+
+/// Warns if a project may be about to run on the data of another one with the same name.
+pub(super) async fn other_than(
+    wanted: &Project<'_>,
+    last_run: Option<&Revision>,
+    client: &Client,
+) -> Result<Option<String>, CliError> {
+    let (new, here, source) = (&wanted.translation.revision, wanted.folder, wanted.source);
+    let is_unrelated = !wanted.is_partial
+        && last_run
+            .is_some_and(|old| old.deployments.keys().all(|it| new.deployment(it).is_none()));
+    let is_other = |owner: &Owner| {
+        // A project that has moved looks like another one that was here all along.
+        let is_local = owner.home.is_none() || owner.home == source.home;
+        let has_moved = is_local && owner.is_gone() && !owner.predates(here);
+        owner.directory != source.directory && (owner.is_beside(here) || has_moved || is_unrelated)
+    };
+    let Some(owner) = Owner::of(&new.app, client).await?.filter(is_other) else { return Ok(None) };
+    Ok(apps_with_folders(wanted, client).await?.contains(&new.app).then(|| {
+        format!(
+            "app `{}` has the data of the project in `{}`, and this one would take it over; if they differ, give \
+             it its own `name`",
+            new.app, owner.directory
+        )
+    }))
+}
+
+/// Warns if a new app is a project whose folder was renamed, and so would leave its data behind.
+pub(super) async fn renamed_from(
+    wanted: &Project<'_>,
+    client: &Client,
+) -> Result<Option<String>, CliError> {
+    let (new, here) = (&wanted.translation.revision, wanted.folder);
+    for app in apps_with_folders(wanted, client).await? {
+        let Some(owner) = Owner::of(&app, client).await?.filter(Owner::is_gone) else { continue };
+        let current = client.revision(&app).await?;
+        let previous = match current.intent {
+            Intent::Remove => if_found(client.revision_at(&app, "previous").await)?,
+            Intent::Run | Intent::RemoveWithVolumes => None,
+        };
+        let services = &previous.as_ref().unwrap_or(&current).deployments;
+        // Pipelines deploy fresh checkouts under names of their own, and leave folders behind with `down -v`.
+        let is_renamed = if services.is_empty() {
+            !owner.predates(here) && Path::new(&owner.directory).parent() == here.parent()
+        } else {
+            (!owner.predates(here) || here.ends_with(new.app.as_str()))
+                && new.deployments.keys().all(|it| services.contains_key(it))
+        };
+        if is_renamed {
+            return Ok(Some(format!(
+                "app `{app}` has the data of the project in `{}`, which is gone; if you renamed that folder, add \
+                 `name: {app}` to the Compose file, or app `{}` starts without that data",
+                owner.directory, new.app
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the apps that have a volume for one of the folders of a project.
+async fn apps_with_folders(
+    wanted: &Project<'_>,
+    client: &Client,
+) -> Result<BTreeSet<AppName>, CliError> {
+    let all = client.volumes().await?;
+    let volumes = all.hosts.iter().flat_map(|host| &host.volumes).map(|view| &view.volume);
+    let owners = volumes.filter_map(|volume| {
+        let app = volume.app.as_ref()?;
+        let key = volume.name.strip_prefix(app.as_str())?.strip_prefix('_')?;
+        wanted.translation.folders.iter().any(|it| it.volume == key).then(|| app.clone())
+    });
+    // A host that does not respond may have those of this app.
+    let own = all.silent.first().map(|_| wanted.translation.revision.app.clone());
+    Ok(owners.chain(own).collect())
+}
