@@ -1,6 +1,6 @@
 """Requests a page until its input is closed, and prints the longest time without an answer in seconds.
 
-usage: outage.py HOST PORT
+usage: outage.py HOST PORT [INTERVAL_S]
 """
 
 import select
@@ -24,8 +24,9 @@ def answers(host: str, port: int) -> bool:
 
 def main() -> None:
     host, port = sys.argv[1], int(sys.argv[2])
+    interval = float(sys.argv[3]) if len(sys.argv) > 3 else INTERVAL_S
     last, longest = time.monotonic(), 0.0
-    while not select.select([sys.stdin], [], [], INTERVAL_S)[0]:
+    while not select.select([sys.stdin], [], [], interval)[0]:
         is_up = answers(host, port)
         longest = max(longest, time.monotonic() - last)
         if is_up:

@@ -10,12 +10,14 @@ import subprocess
 
 from lab import DOCKER_HOST, MUSTER_HOSTS, OUTSIDE, SCRIPTS, Done
 
-from .judge import Outcome
+from .judge import PLAIN_SETUP, Outcome
 from .scenario import Files, Scenario
 from .stage import FIRST_IMAGE, Stage
 
 # muster gives a replica ten minutes to open its port.
 CLOSED_PORT_TIMEOUT = "20s"
+# The app forks for each request, and many run at once.
+PROBE_INTERVAL_S = "0.25"
 WORDS = {"down-v": ["down", "-v"], "run": ["run", "--rm", "-T", "app", "describe"]}
 # Docker Compose returns early. This waits until the app serves, or never will.
 SETTLE = """
@@ -35,7 +37,7 @@ class Player(abc.ABC):
 
     def __init__(self, stage: Stage, scenario: Scenario, folder: pathlib.Path, port: int) -> None:
         self.stage, self.scenario, self.folder, self.port = stage, scenario, folder, port
-        self.name, self.files = folder.name, Files()
+        self.name, self.files, self.image = folder.name, Files(), FIRST_IMAGE
         (folder / "conf").mkdir(parents=True)
         storage = scenario.habits["storage"]
         is_git = scenario.habits["origin"] == "git"
@@ -49,7 +51,7 @@ class Player(abc.ABC):
                     os.chown(path, 1000, 1000)
 
     def edit(self, files: Files, image: str) -> None:
-        self.files = files
+        self.files, self.image = files, image
         compose_file = self.scenario.compose_file(files, image, FIRST_IMAGE, self.port)
         (self.folder / "compose.yaml").write_text(json.dumps(compose_file, indent=2))
         (self.folder / "conf/message").write_text(str(files.message))
@@ -65,7 +67,7 @@ class Player(abc.ABC):
     def play(self, step: str) -> Outcome:
         watch = [SCRIPTS / "lab.sh", "exec", OUTSIDE, "python3", "-ISB", SCRIPTS / "outage.py"]
         with subprocess.Popen(
-            [*map(str, watch), self.stage.address(self.host), str(self.port)],
+            [*map(str, watch), self.stage.address(self.host), str(self.port), PROBE_INTERVAL_S],
             env=self.stage.environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -106,11 +108,26 @@ class Muster(Player):
             return self.in_folder(MUSTER_HOSTS[0], self.stage.muster, *words)
         return self.in_folder(OUTSIDE, *self.stage.laptop, *words)
 
-    def timeout(self, step: str) -> list[str]:
-        return ["--timeout", CLOSED_PORT_TIMEOUT] if step == "up" and self.files.mistake == "closed-port" else []
+    def timeout(self) -> list[str]:
+        return ["--timeout", CLOSED_PORT_TIMEOUT] if self.files.mistake == "closed-port" else []
+
+    def check(self) -> str:
+        """Returns the report of `muster check` in one line."""
+        return " ".join(self.muster("-f", self.folder / "compose.yaml", "check").output.split())
+
+    def up(self) -> Done:
+        return self.muster("up", *self.timeout())
 
     def command(self, step: str) -> Done:
-        return self.muster(*WORDS.get(step, [step]), *self.timeout(step))
+        if step != "up":
+            return self.muster(*WORDS.get(step, [step]))
+        done = self.up()
+        if self.scenario.habits["setup"] == "plain" and PLAIN_SETUP in done.errors and PLAIN_SETUP in self.check():
+            # The user follows the hint.
+            self.scenario = Scenario(self.scenario.habits | {"setup": "restart-no"}, self.scenario.steps)
+            self.edit(self.files, self.image)
+            return self.up()
+        return done
 
     def remove(self) -> None:
         self.muster("down", "-v", "-p", self.name)
@@ -125,15 +142,13 @@ class Git(Muster):
             OUTSIDE, "env", "-C", "/", f"COMPOSE_PROJECT_NAME={self.name}", *self.stage.laptop, *words
         )
 
-    def command(self, step: str) -> Done:
-        if step != "up":
-            return super().command(step)
+    def up(self) -> Done:
         is_followed = (self.folder / ".git").exists()
         self.in_folder(OUTSIDE, "sh", "-c", f"git init -q && {COMMIT}").success("committing")
         if is_followed:
-            return self.muster("deploy", "sync", self.name, *self.timeout(step))
+            return self.muster("deploy", "sync", self.name, *self.timeout())
         url = f"git://{self.stage.address(OUTSIDE)}/{self.name}"
-        return self.muster("deploy", "git", url, "--every", "1h", *self.timeout(step))
+        return self.muster("deploy", "git", url, "--every", "1h", *self.timeout())
 
     def remove(self) -> None:
         self.muster("deploy", "rm", self.name)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import dataclasses
 import itertools
 import pathlib
@@ -12,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import lab
 
-from .judge import Judge, Outcome
+from .judge import EDIT_REPLACES, Judge, Outcome
 from .players import Compose, Git, Muster, Player
 from .scenario import EDITS, Files, Scenario
 from .stage import FIRST_IMAGE, FOREIGN_IMAGE, RESULTS, Stage
@@ -44,12 +45,11 @@ def play(stage: Stage, scenario: Scenario) -> Result:
     """Stops at the first step with a difference."""
     number, origin = next(NUMBERS), scenario.habits["origin"]
     name, port = f"s{number}", FIRST_PORT + number
-    players: list[Player] = [
-        Compose(stage, scenario, stage.scratch / "compose" / name, port),
-        (Git if origin == "git" else Muster)(stage, scenario, stage.repositories / name, port),
-    ]
+    muster = (Git if origin == "git" else Muster)(stage, scenario, stage.repositories / name, port)
+    players: list[Player] = [Compose(stage, scenario, stage.scratch / "compose" / name, port), muster]
     result = Result(scenario, RESULTS / f"{name}.log")
     judge, files, image = Judge(origin), Files(), FIRST_IMAGE
+    deployed = files
     for player in players:
         player.edit(files, image)
     for position, step in enumerate(scenario.steps):
@@ -63,14 +63,17 @@ def play(stage: Stage, scenario: Scenario) -> Result:
             theirs, ours = sides.map(Player.play, players, [step, step])
         result.record(step, theirs, ours)
         both_served = judge.both_serve
-        result.differences = judge.differences(step, theirs, ours)
+        is_edit = step == "up" and files != deployed and files == dataclasses.replace(deployed, message=files.message)
+        sends_edit = is_edit and EDIT_REPLACES in muster.check()
+        deployed = files if step == "up" else deployed
+        result.differences = judge.differences(step, theirs, ours, sends_edit)
         # An app that serves on neither side would pass every comparison.
         if step == "up" and bool(theirs.page) != scenario.can_serve(files):
             result.differences.append(f"broken test: Docker Compose answers {theirs.page}\n{theirs.errors}")
         if result.differences:
             result.scenario = Scenario(scenario.habits, scenario.steps[: position + 1])
             break
-        if both_served and judge.both_serve and not judge.has_declined and step != "run":
+        if both_served and judge.both_serve and not judge.has_declined and not sends_edit and step != "run":
             result.downtimes.append((theirs.downtime_s, ours.downtime_s))
         if judge.both_serve:
             for player in players:
@@ -102,11 +105,21 @@ def main(options: argparse.Namespace) -> int:
         seeds = range(options.seed, options.seed + options.first)
         scenarios = {f"seed {seed}": Scenario.generate(seed) for seed in seeds}
     stage = Stage(options.muster.resolve(), lab.compose_program())
-    with stage, ThreadPoolExecutor(options.jobs) as pool:
-        results = []
+    with stage, contextlib.ExitStack() as cleanup:
+        pool = ThreadPoolExecutor(options.jobs)
+        cleanup.callback(pool.shutdown, cancel_futures=True)
+        results, too_slow = [], {}
         for label, result in zip(scenarios, pool.map(lambda scenario: play(stage, scenario), scenarios.values())):
-            show(label, result)
-            results.append(result)
+            if result.kind() == "downtime":
+                print(f"{label} is measured again alone: {result.differences[0]}", flush=True)
+                too_slow[label] = scenarios[label]
+            else:
+                show(label, result)
+                results.append(result)
+        # The two sides have other hosts, and other sequences may have kept one of them busy.
+        for label, scenario in too_slow.items():
+            results.append(play(stage, scenario))
+            show(label, results[-1])
         failures = [result for result in results if result.differences]
         print(f"{len(results) - len(failures)} of {len(results)} sequences are no worse than with Docker Compose")
         if downtimes := [pair for result in results for pair in result.downtimes]:
