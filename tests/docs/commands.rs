@@ -105,6 +105,7 @@ those that it can see in the file, and `up` the others.
 | `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
 | you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers). `restart` only warns | the container may be on another machine |
 | a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |
+| a service mounts a file of such a folder on its own, read-only | sends the laptop's version with each `up`, and refuses a database file | the cluster cannot tell whether you or a service edits it. Mount the folder |
 | `run --volume` names a folder of a laptop | refuses it | no host has that folder. Use `muster cp` |
 | you edit a laptop's folder that a service writes to | [does not copy it again](../guides/data.md#folders-of-a-laptop) | that would overwrite its data |
 
