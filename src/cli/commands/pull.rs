@@ -1,6 +1,6 @@
 //! `muster pull`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
@@ -124,17 +124,22 @@ pub(crate) async fn in_advance(
 ) -> Result<(), CliError> {
     let all = client.images().await?;
     let present = all.hosts.iter().flat_map(|host| &host.images);
-    let mut present: BTreeSet<String> =
-        present.flat_map(|it| it.image.references.clone()).collect();
+    let present = present.flat_map(|it| &it.image.references);
+    // The reference under which a host has each image. A pull stores it by digest.
+    let mut present: BTreeMap<String, String> =
+        present.map(|it| (it.clone(), it.clone())).collect();
     let mut announced = Instant::now();
     for (service, deployment) in &revision.deployments {
         for ContainerSpec { image, pull_policy, .. } in deployment.containers() {
-            let may_pull = *pull_policy != PullPolicy::Never;
-            if may_pull && present.insert(normal_reference(image)) {
-                pull(client, image.clone(), context).await?;
+            let name = normal_reference(image);
+            if *pull_policy != PullPolicy::Never && !present.contains_key(&name) {
+                let digest = pull(client, image.clone(), context).await?.digest;
+                let tag = image.split('@').next().unwrap_or(image);
+                present.insert(name.clone(), format!("{tag}@{digest}"));
                 announced = Instant::now() + ANNOUNCE_TIMEOUT;
             }
-            let request = CopyImage { service: service.to_string(), image: image.clone() };
+            let Some(stored) = present.get(&name).cloned() else { continue };
+            let request = CopyImage { service: service.to_string(), image: stored };
             let copy = async {
                 loop {
                     match client.copy_image(&revision.app, &request).await {
