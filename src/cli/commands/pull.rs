@@ -19,7 +19,7 @@ use muster_translate::Translation;
 
 /// Maximum number of images to pull at the same time.
 const CONCURRENT_PULLS_MAX: usize = 4;
-/// Time in which all hosts learn which of them has pulled an image.
+/// Maximum time for gossip to announce a pulled image to all hosts.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pull the latest versions of an app's images
@@ -117,7 +117,7 @@ pub(crate) async fn for_up(
 }
 
 /// Brings new images to the hosts of their services, for an update that stops all services first.
-pub(crate) async fn in_advance(
+pub(crate) async fn prefetch(
     revision: &Revision,
     client: &Client,
     context: &Context,

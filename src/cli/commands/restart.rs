@@ -36,7 +36,7 @@ pub(crate) async fn run(args: RestartArgs, global: ProjectArgs, context: &Contex
     if !args.no_deps {
         change.names = edits::with_followers(&change.revision, change.names);
     }
-    warn_of_edits(&mut change, context).await;
+    warn_about_edited_files(&mut change, context).await;
     for (_, deployment) in change.selected() {
         if deployment.held.take().is_none() {
             request_action(deployment, ContainerAction::restart(args.timeout));
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: RestartArgs, global: ProjectArgs, context: &Contex
 }
 
 /// Names the mounted files that were edited since the last `up`. With Docker Compose, a restart would read them.
-async fn warn_of_edits(change: &mut Change, context: &Context) {
+async fn warn_about_edited_files(change: &mut Change, context: &Context) {
     let files = change.selected().flat_map(|(_, it)| &it.container.files);
     let deployed = files.filter(|file| file.mount.is_some()).map(|file| file.content.clone());
     let deployed: BTreeSet<String> = deployed.collect();

@@ -14,9 +14,9 @@ use muster_model::{Condition, Dependency, Phase, Revision, ServiceName};
 /// The dependencies of a service.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Dependencies {
-    /// Its own required ones.
+    /// Required direct dependencies.
     direct: BTreeMap<ServiceName, Dependency>,
-    /// These, and all that they need.
+    /// Direct and transitive dependencies.
     all: Vec<ServiceName>,
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn await_all(
 }
 
 impl Dependencies {
-    /// Removes everything else from the state of an app.
+    /// Filters `detail` down to these dependencies.
     pub(super) fn narrow(&self, detail: &mut AppDetail) {
         detail.replicas.retain(|it| it.current && self.all.contains(&it.replica.service));
         detail.services.retain(|it| self.all.contains(&it.service));

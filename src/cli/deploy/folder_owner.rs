@@ -1,5 +1,5 @@
-//! Tells which project on this machine the cluster's `./data` of an app came from. The cluster finds it by the name of
-//! the app, but two project folders can have the same name, and a renamed one has another.
+//! Identifies the local project that an app's `./data` was copied from. The cluster looks that data up by app name,
+//! which two projects can share, and which changes when a project folder is renamed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -50,8 +50,8 @@ impl Owner {
         }
     }
 
-    /// Returns true if it is still on this machine, and is not `here`.
-    fn is_beside(&self, here: &Path) -> bool {
+    /// Returns true if the project still exists on this machine, at a path other than `here`.
+    fn exists_elsewhere(&self, here: &Path) -> bool {
         let here = fs::canonicalize(here).ok();
         fs::canonicalize(&self.directory).is_ok_and(|own| has_project(&own) && Some(own) != here)
     }
@@ -66,7 +66,7 @@ impl Owner {
     }
 }
 
-/// Returns the folder of the project that has the data of an app, if it is on this machine and is not `here`.
+/// Returns the path of another local project that owns the app's data, if there is one.
 ///
 /// # Errors
 ///
@@ -76,11 +76,11 @@ pub(crate) async fn other_project(
     here: &Path,
     client: &Client,
 ) -> Result<Option<String>, CliError> {
-    Ok(Owner::of(app, client).await?.filter(|it| it.is_beside(here)).map(|it| it.directory))
+    Ok(Owner::of(app, client).await?.filter(|it| it.exists_elsewhere(here)).map(|it| it.directory))
 }
 
-/// Warns if a project may be about to run on the data of another one with the same name.
-pub(super) async fn other_than(
+/// Returns a warning if the project may take over the data of another project with the same name.
+pub(super) async fn takeover_warning(
     wanted: &Project<'_>,
     last_run: Option<&Revision>,
     client: &Client,
@@ -90,10 +90,11 @@ pub(super) async fn other_than(
         && last_run
             .is_some_and(|old| old.deployments.keys().all(|it| new.deployment(it).is_none()));
     let is_other = |owner: &Owner| {
-        // A project that has moved looks like another one that was here all along.
+        // A moved project cannot be told apart from a different, older one.
         let is_local = owner.home.is_none() || owner.home == source.home;
         let has_moved = is_local && owner.is_gone() && !owner.predates(here);
-        owner.directory != source.directory && (owner.is_beside(here) || has_moved || is_unrelated)
+        owner.directory != source.directory
+            && (owner.exists_elsewhere(here) || has_moved || is_unrelated)
     };
     let Some(owner) = Owner::of(&new.app, client).await?.filter(is_other) else { return Ok(None) };
     Ok(apps_with_folders(wanted, client).await?.contains(&new.app).then(|| {
@@ -105,8 +106,8 @@ pub(super) async fn other_than(
     }))
 }
 
-/// Warns if a new app is a project whose folder was renamed, and so would leave its data behind.
-pub(super) async fn renamed_from(
+/// Returns a warning if a new app looks like a renamed project, which would start without its data.
+pub(super) async fn rename_warning(
     wanted: &Project<'_>,
     client: &Client,
 ) -> Result<Option<String>, CliError> {
@@ -149,7 +150,7 @@ async fn apps_with_folders(
         let key = volume.name.strip_prefix(app.as_str())?.strip_prefix('_')?;
         wanted.translation.folders.iter().any(|it| it.volume == key).then(|| app.clone())
     });
-    // A host that does not respond may have those of this app.
+    // An unresponsive host may hold this app's volumes.
     let own = all.silent.first().map(|_| wanted.translation.revision.app.clone());
     Ok(owners.chain(own).collect())
 }

@@ -44,7 +44,7 @@ pub(super) async fn confirm(
     }))
 }
 
-/// Describes each way in which services would get other data than before.
+/// Returns a message for each mount that would switch to different data.
 ///
 /// # Errors
 ///
@@ -63,7 +63,7 @@ pub(super) async fn describe(
         });
     let Some(current) = if_found(client.revision(&new.app).await)? else {
         let Some(project) = &project else { return Ok(Vec::new()) };
-        return Ok(Vec::from_iter(folder_owner::renamed_from(project, client).await?));
+        return Ok(Vec::from_iter(folder_owner::rename_warning(project, client).await?));
     };
     let current: &Revision = &current;
     let previous = match current.intent {
@@ -91,12 +91,12 @@ pub(super) async fn describe(
     }
     let mut messages: Vec<String> = found.into_iter().map(|switch| switch.message).collect();
     if let Some(project) = &project {
-        messages.extend(folder_owner::other_than(project, last_run, client).await?);
+        messages.extend(folder_owner::takeover_warning(project, last_run, client).await?);
     }
     Ok(messages)
 }
 
-/// Like [`switches`], if no revision says any more who mounted the `kept` folders, which are by name in Docker.
+/// Like [`switches`], for an app whose history is gone. `kept` maps volume names to their folders.
 fn switches_from_kept(kept: &BTreeMap<String, String>, wanted: &DesiredApp) -> Vec<Switch> {
     let new = &wanted.translation.revision;
     let added = new.volumes.iter().filter(|(_, spec)| !kept.contains_key(&spec.name));

@@ -57,7 +57,7 @@ pub(crate) enum Until<'a> {
     Removed,
     /// The replicas that use some volumes are running, and have proven stable.
     Using(&'a VolumeUsers),
-    /// The conditions in `depends_on` of a service hold, in whichever revision.
+    /// A service's `depends_on` conditions are met, even if the revision changes meanwhile.
     Met(&'a Dependencies),
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn prepare(
     if !show_plan(app, client, context).await? {
         return Ok(());
     }
-    pull::in_advance(&request.revision, client, context).await?;
+    pull::prefetch(&request.revision, client, context).await?;
     let line = ProgressLine::new(&context.printer, "snapshot");
     line.set_message("copying the data while the app runs");
     let result = client.prepare_snapshot(app, &PrepareSnapshot::default()).await;

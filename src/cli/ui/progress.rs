@@ -27,7 +27,7 @@ pub(crate) struct Progress<'p> {
     bars: BTreeMap<Key, ProgressBar>,
     /// Last message for each replica.
     last_messages: BTreeMap<Key, String>,
-    /// Failures that have been printed. Each retry would repeat them in every phase.
+    /// Failures already printed, so that retries do not repeat them.
     failures: BTreeSet<(Key, u32, String)>,
 }
 

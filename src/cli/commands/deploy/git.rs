@@ -99,7 +99,7 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
     if !args.approve && status::takes_over(&plan, &request.url, &client).await? {
         context
             .printer
-            .say(&format!("this will take over the existing app `{}` with its data", plan.app));
+            .say(&format!("this will take over the existing app `{}` and its data", plan.app));
         terminal::confirm(args.yes, &context.printer).await?;
     }
     let app = plan.app;

@@ -46,7 +46,7 @@ pub(super) async fn follow(request: GitRequest, options: &Options, context: &Con
     }
     if !changed.is_empty() {
         context.printer.say(&format!(
-            "this will take over existing apps with their data: {}",
+            "this will take over existing apps and their data: {}",
             show::quoted_list(&changed)
         ));
         terminal::confirm(options.yes, &context.printer).await?;
