@@ -30,7 +30,7 @@ pub fn report(loaded: &Loaded) -> Vec<ReportRow> {
     report_from(loaded, false)
 }
 
-/// Like [`report`]. With `remote`, the project is deployed from a machine outside the cluster.
+/// Like [`report`]. Set `remote` if the project will be deployed from outside the cluster.
 pub fn report_from(loaded: &Loaded, remote: bool) -> Vec<ReportRow> {
     // A system without an agent is never a host. The rest of the context does not affect verdicts.
     let nobody = Context {

@@ -1,5 +1,5 @@
 //! Has another host copy each image that apps need and that is only on this host and in no registry.
-//! [`muster_logic::placement::spare_images`] decides which, when and where. Also copies images before a snapshot.
+//! [`muster_logic::placement::spare_images`] schedules these copies. Also prefetches images for snapshots.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -258,8 +258,8 @@ pub(crate) fn endpoints<'v>(
     silent.filter_map(|a| Some((a, *view.last_status(a)?.addresses.get(network)?))).collect()
 }
 
-/// Like [`endpoints`], for connections that would be refused without one. While the only replica of a service stops
-/// for an update or a restart, it gets them until it exits, as with Docker Compose.
+/// Like [`endpoints`], but falls back to a service's only replica while it is stopping for an update or a restart. As
+/// with Docker Compose, that replica receives connections until it exits.
 fn connection_endpoints<'v>(
     view: &'v ClusterView<'_>,
     (app, plan): (&'v AppName, &'v Plan),

@@ -86,7 +86,7 @@ fn crashing<'a>(
     (keeps_crashing(status) && now.0.saturating_sub(status.since.0) < PERIOD_S).then_some(status)
 }
 
-/// Returns true if another program has served with write access to the data of a service.
+/// Returns true if a new image has had write access to the data, and may have migrated it.
 fn may_have_migrated(old: &Deployment, new: &Deployment) -> bool {
     let [was, is] = [old, new].map(|it| (&it.container.image, it.container.image_pin()));
     let has_data = new.has_binds() || !new.volumes().is_empty();

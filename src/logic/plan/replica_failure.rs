@@ -38,7 +38,7 @@ pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
     (status.failures >= CREATE_ATTEMPTS_MAX).then(|| reason("cannot start"))
 }
 
-/// Returns true if a replica has exited repeatedly, however long it ran in between, and last with an error of its own.
+/// Returns true if a replica has exited repeatedly, regardless of uptime, and its last exit was a crash.
 pub(super) fn keeps_crashing(status: &ReplicaStatus) -> bool {
     let code = status.exit_code.or(status.past.last_exit);
     n_exits(status) >= EXIT_THRESHOLD && code.is_some_and(|code| !BLAMELESS_CODES.contains(&code))

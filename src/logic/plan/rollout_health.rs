@@ -127,7 +127,7 @@ impl<'a> RolloutContext<'a> {
         }
         let old = self.assignments().filter(|a| a.spec_hash != *self.desired_hash && !a.done);
         let mut old = old.peekable();
-        // A paused update is retried even if all replicas have its spec.
+        // Retry a paused update even if no old replicas are left.
         let is_retry =
             |it: &Rollout| it.stage == Stage::Paused && it.spec_hash == *self.desired_hash;
         if old.peek().is_none() && !before.as_ref().is_some_and(is_retry) {

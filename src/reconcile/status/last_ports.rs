@@ -1,5 +1,5 @@
-//! Reports the ports on which a stopping container served last. Many programs serve until their grace period ends, so
-//! hosts keep using one that nothing replaces yet.
+//! Reports the last open ports of a stopping container. Many programs keep serving during their grace period, so hosts
+//! route to such a container until it has a replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 

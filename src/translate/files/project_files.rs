@@ -246,7 +246,7 @@ fn is_config(metadata: &Metadata, content: Vec<u8>) -> bool {
     !is_private && text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
 }
 
-/// Returns true for a file that is certainly data, of which this machine only has an old copy.
+/// Returns true if the extension suggests a database file, whose local copy would be stale.
 fn is_database(path: &Path) -> bool {
     let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
     DATABASE_EXTENSIONS.contains(&extension)
