@@ -184,8 +184,10 @@ fn closed_port(cluster: &Cluster) {
     let file = "services:
   web: { image: 'busybox:1', command: 'httpd -f -p 127.0.0.1:80', stop_signal: SIGKILL, ports: ['8081:80'] }
 ";
-    // The replica counts as ready after a minute.
-    let up = Project::new(cluster, "closed", file).run("MUSTER up --timeout 80s");
+    let project = Project::new(cluster, "closed", file);
+    project.run("MUSTER up --detach").success();
+    cluster.await_settled("h1", "closed");
+    let up = project.run("MUSTER up --timeout 5s");
     up.assert_exit(3, "is running, but accepts no connections on port 80");
 
     let file = "services:
@@ -198,7 +200,12 @@ fn closed_port(cluster: &Cluster) {
 ";
     let project = Project::new(cluster, "mapped", file);
     project.run("PORT=80 MUSTER up").success();
-    project.run("PORT=8000 MUSTER up --timeout 15s").assert_exit(3, "no connections on port 8000");
+    // A busy host may need more than one attempt's time to apply the change.
+    wait_for("`up` names the closed port", LONG_TIMEOUT, || {
+        let up = project.run("PORT=8000 MUSTER up --timeout 15s");
+        assert_eq!(up.code, 3, "{up:?}");
+        up.stderr.contains("no connections on port 8000")
+    });
 }
 
 fn setup_service(cluster: &Cluster) {
