@@ -1,6 +1,7 @@
 //! A witness in an S3 bucket. Every upload is conditional, so that a delayed one cannot undo a claim.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -20,6 +21,8 @@ use muster_runtime::telemetry::chain;
 
 /// Maximum length of an error code of the server, such as `NoSuchBucket`.
 const CODE_MAX: usize = 64;
+/// Cloudflare R2 accepts one upload per second for each object.
+const THROTTLE_DELAY: Duration = Duration::from_millis(1100);
 
 pub(crate) struct Bucket {
     client: HttpClient<Full<Bytes>>,
@@ -28,6 +31,8 @@ pub(crate) struct Bucket {
     signer: Signer,
     /// The last known ETag of each object.
     tags: BTreeMap<String, String>,
+    /// Whether the server has refused a current ETag in quotes, as Ceph does. Others require them.
+    strips_quotes: bool,
 }
 
 impl Bucket {
@@ -54,7 +59,7 @@ impl Bucket {
             }
         };
         let client = http_client::new(tls).map_err(connection)?;
-        Ok(Self { client, url, signer, tags: BTreeMap::new() })
+        Ok(Self { client, url, signer, tags: BTreeMap::new(), strips_quotes: false })
     }
 
     /// Checks that the server refuses to create an object twice, and to replace one that has changed.
@@ -77,7 +82,15 @@ impl Bucket {
         }
         // After a failure, the object may have either content.
         let tag = self.tags.remove(name);
-        let response = self.put(name, tag, content).await?;
+        let mut response = self.put(name, tag.clone(), content.clone()).await?;
+        if response.status() == StatusCode::PRECONDITION_FAILED && !self.strips_quotes {
+            self.read(name).await?;
+            self.strips_quotes = tag.is_some() && self.tags.remove(name) == tag;
+            if self.strips_quotes {
+                response = self.put(name, tag, content).await?;
+                self.strips_quotes = response.status().is_success();
+            }
+        }
         self.remember_tag(name, &response)
     }
 
@@ -108,6 +121,7 @@ impl Bucket {
         tag: Option<String>,
         content: Vec<u8>,
     ) -> Result<Response<Bytes>, WitnessError> {
+        let tag = tag.map(|tag| if self.strips_quotes { tag.replace('"', "") } else { tag });
         let condition = tag.map_or(("if-none-match", "*".to_owned()), |tag| ("if-match", tag));
         self.request(Method::PUT, name, [condition].into(), content).await
     }
@@ -130,6 +144,10 @@ impl Bucket {
             // Servers close idle connections, and MinIO also those with a refused upload. Conditions make a retry safe.
             let response = match self.client.request(request.clone()).await {
                 Err(error) if !error.is_connect() => self.client.request(request).await,
+                Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => {
+                    tokio::time::sleep(THROTTLE_DELAY).await;
+                    self.client.request(request).await
+                }
                 response => response,
             };
             let (head, body) = response.map_err(connection)?.into_parts();
@@ -166,6 +184,10 @@ fn check(response: &Response<Bytes>) -> Result<(), WitnessError> {
     if response.status().is_success() {
         return Ok(());
     }
+    let region = response.headers().get("x-amz-bucket-region").and_then(|it| it.to_str().ok());
+    if let Some(region) = region.filter(|_| response.status().is_redirection()) {
+        return Err(WitnessError::Region(region.chars().take(CODE_MAX).collect()));
+    }
     let body = String::from_utf8_lossy(response.body());
     let code = body.split_once("<Code>").map(|(_, rest)| {
         let code: String =
@@ -178,3 +200,6 @@ fn check(response: &Response<Bytes>) -> Result<(), WitnessError> {
 fn connection(error: impl std::error::Error + 'static) -> WitnessError {
     WitnessError::Connection(chain(&error))
 }
+
+#[cfg(test)]
+mod tests;

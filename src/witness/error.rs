@@ -31,6 +31,9 @@ pub enum WitnessError {
     /// The server has refused a request.
     #[error("the server responded with {0}")]
     Refused(String),
+    /// The address is not that of the bucket's region.
+    #[error("the bucket is in the region `{0}`")]
+    Region(String),
     /// See [`TIMEOUT`].
     #[error("no response within {} s", TIMEOUT.as_secs())]
     Timeout,
@@ -60,6 +63,9 @@ impl WitnessError {
             Self::Connection(_) => "check the address; for a private CA, add `--cacert FILE`",
             Self::Refused(_) => {
                 "check the bucket, the keys, `AWS_DEFAULT_REGION` and the host's clock"
+            }
+            Self::Region(_) => {
+                "use the address of that region, as in `s3:s3.REGION.amazonaws.com/bucket`"
             }
             Self::Timeout | Self::Damaged => "check the server, and try again",
             Self::Unconditional => {
