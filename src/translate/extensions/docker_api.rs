@@ -32,6 +32,8 @@ const READERS: [&str; 15] = [
 /// Images that replace containers.
 const UPDATERS: [&str; 6] =
     ["dockcheck", "ouroboros", "tugtainer", "watchtower", "whats-up-docker", "wud"];
+/// Images that restart unhealthy containers.
+const HEALERS: [&str; 2] = ["autoheal", "deunhealth"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -76,6 +78,16 @@ pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Optio
             "`{program}` replaces containers without muster: no rolling update, no rollback, and only on its own host"
         );
         scope.approximated("image", reason, "update with `muster pull` and `muster up` instead");
+    }
+    if HEALERS.contains(&program) && mode != Mode::ReadOnly {
+        let reason = format!(
+            "`{program}` also restarts healthy containers that were paused for a standby copy or a snapshot"
+        );
+        scope.approximated(
+            "image",
+            reason,
+            "remove it; muster restarts unhealthy containers itself",
+        );
     }
     let (socket, reason, remedy) = match mode {
         Mode::Cluster => (

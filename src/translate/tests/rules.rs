@@ -727,8 +727,10 @@ fn docker_socket_depends_on_the_key_and_the_image() {
             (label, n_mounts)
         );
     }
-    let updater = verdicts(json!({"image": "containrrr/watchtower", "volumes": [mount(socket)]}));
-    assert_eq!(updater[0], "approximated services.web.image");
+    for image in ["containrrr/watchtower", "willfarrell/autoheal"] {
+        let found = verdicts(json!({"image": image, "volumes": [mount(socket)]}));
+        assert_eq!(found[0], "approximated services.web.image");
+    }
     for volumes in [json!([]), json!([mount(socket), mount("/run")])] {
         let found = verdicts(json!({"x-docker-api": "read-only", "volumes": volumes}));
         assert_eq!(found, ["refused services.web.x-docker-api"]);
