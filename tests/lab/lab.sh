@@ -8,7 +8,7 @@
 # is what a power cut does; the kernel then removes its links, rules, routes and mounts by itself.
 #
 # It never stops a process by name, and never changes a kernel setting outside its namespaces.
-# It is one file, long as it is, because it runs itself as process 1 of the hosts.
+# It runs itself as process 1 of the hosts.
 set -euo pipefail
 
 SELF=$(realpath "${BASH_SOURCE[0]}")
@@ -22,6 +22,9 @@ readonly SELF REPOSITORY NAME NET STATE CGROUP
 readonly OUTSIDE=outside
 readonly HOSTS_MAX=50 # Addresses are 10.77.NET.(10+N); 50 dockerds are more than any machine here bears.
 readonly DOCKER_READY_S=60
+
+# shellcheck source=tests/lab/disks.sh
+source "$(dirname "$SELF")/disks.sh"
 
 usage() {
   cat >&2 <<'USAGE'
@@ -39,6 +42,8 @@ usage: lab.sh COMMAND
   kill H, boot H            power off at once, power on with the same disk
   partition A B, rejoin A B drop everything between A and B, stop dropping it
   oneway A B                drop what A sends to B; `rejoin` ends it
+  disk H PATH add [MB]      give H a disk that is mounted at PATH, and loses unsynced writes in a power cut
+  disk H PATH ACTION        unplug, plug; fill, free; read-only; wipe; save, revert (to the saved image)
 environment:
   MUSTER_LAB_NAME  name of the lab (lab)     MUSTER_LAB_DIR  parent of its state (.lab)
   MUSTER_LAB_NET   X in 10.77.X.0/24 (0)     MUSTER_LAB_LAYERS  what new hosts start with (images.sh store)
@@ -174,7 +179,8 @@ init_main() { # HOST
 # Gives a host paths of its own, so that programs in it use the default ones as on a real machine.
 private_paths() { # HOST
   local host=$1 dir=$STATE/$1
-  mkdir -p "$dir/docker" "$dir/muster"
+  mkdir -p "$dir/docker" "$dir/muster" "$dir/srv" /srv
+  mount --bind "$dir/srv" /srv
   mount -t tmpfs -o mode=755 tmpfs /run
   mkdir -p /run/lock /run/lab/sys
   private_copy /etc
@@ -357,7 +363,10 @@ start_host() { # HOST
     mkdir "$STATE/$1"
     cp -a "$MUSTER_LAB_LAYERS" "$STATE/$1/docker"
   fi
-  if ! init_pid "$1" >/dev/null; then start_init "$1"; fi
+  if ! init_pid "$1" >/dev/null; then
+    start_init "$1"
+    mount_disks "$1"
+  fi
   if ! in_network "$OUTSIDE" ip link show "$1" >/dev/null 2>&1 ||
     ! in_network "$1" ip link show eth0 >/dev/null 2>&1; then plug_in "$1"; fi
   start_dockerd "$1"
@@ -368,6 +377,7 @@ power_off() { # HOST
   if init_pid "$OUTSIDE" >/dev/null; then
     in_network "$OUTSIDE" ip link set "$1" down 2>/dev/null || true
   fi
+  shut_down_disks "$1"
   end_init "$1"
   rm -f "$STATE/$1"/*.process
   if init_pid "$OUTSIDE" >/dev/null; then
@@ -420,10 +430,14 @@ obstacle() {
     return
   fi
   case $STATE/ in
-    /run/* | /var/run/* | /etc/* | /var/lib/*) # A host has its own of these.
+    /run/* | /var/run/* | /etc/* | /srv/* | /var/lib/*) # A host has its own of these.
       echo "the lab's state cannot lie in $STATE: set MUSTER_LAB_DIR elsewhere"
       return ;;
   esac
+  if [[ $REPOSITORY/ == /srv/* ]]; then
+    echo "the repository cannot be in /srv, of which each host has its own"
+    return
+  fi
   if [[ -z $(ls /sys/fs/cgroup 2>/dev/null) ]]; then
     echo "the lab needs cgroups mounted in /sys/fs/cgroup"
     return
@@ -563,6 +577,7 @@ main() {
     partition) cmd_block add "$@" ;;
     oneway) cmd_block one "$@" ;;
     rejoin) cmd_block delete "$@" ;;
+    disk) cmd_disk "$@" ;;
     __init) init_main "$@" ;;
     *) usage ;;
   esac

@@ -11,7 +11,7 @@ readonly NEEDS=(
   ip:iproute2 iptables:iptables nft:nftables
   unshare:util-linux nsenter:util-linux setsid:util-linux flock:util-linux
   dockerd:docker.io containerd:containerd runc:runc docker:docker.io
-  debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
+  mkfs.ext4:e2fsprogs losetup:mount debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
   miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd faketime:faketime
   lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils bzip2:bzip2 rpmbuild:rpm

@@ -37,28 +37,22 @@ const CACHE: &str = "services:
 const APPS: [&str; 3] = ["notes", "viewer", "cache"];
 const CHOICES: &str = "--include /srv/uploads --exclude /srv/media";
 
-/// Gives a host its own `/srv`, on another mount than Docker's volumes.
-fn mount_srv(cluster: &Cluster, host: &str) {
-    cluster.shell(host, &cluster.folder(&format!("srv-{host}")), "mount --bind . /srv").success();
-}
-
-fn boot(cluster: &Cluster, host: &str) {
-    cluster.control(&["boot", host]);
-    mount_srv(cluster, host);
-    cluster.start_agent(host);
-}
-
 fn sh(cluster: &Cluster, host: &str, line: &str) -> CommandOutput {
     cluster.shell(host, Path::new("/srv"), line)
+}
+
+/// Writes the Compose file of a project in `/srv`.
+fn add_project(cluster: &Cluster, host: &str, app: &str, text: &str) {
+    let folder = cluster.compose(app, text);
+    sh(cluster, host, &format!("cp -r {} .", folder.display())).success();
 }
 
 /// Starts apps from `/srv` on the first of two hosts.
 fn setup(images: &[&str], prepare: &str, apps: &[(&str, &str)]) -> Cluster {
     let cluster = Cluster::with_images(2, images);
-    cluster.hosts().iter().for_each(|host| mount_srv(&cluster, host));
     sh(&cluster, "h1", &format!("{prepare} && MUSTER node drain h2")).success();
     for (app, text) in apps {
-        cluster.compose(&format!("srv-h1/{app}"), text);
+        add_project(&cluster, "h1", app, text);
         sh(&cluster, "h1", &format!("cd {app} && MUSTER up")).success();
     }
     sh(&cluster, "h1", "MUSTER node activate h2").success();
@@ -192,7 +186,7 @@ fn shared_folders_fail_over_together_in_both_directions() {
         .success();
         assert_all(cluster, to, text);
         write_all(cluster, to, "second");
-        boot(cluster, from);
+        cluster.boot(from);
         await_marker(cluster, from, to);
         sh(cluster, from, "grep late uploads.old-*/photos/x && grep late notes/notes.db.old-*")
             .success();
@@ -322,7 +316,7 @@ fn two_hosts_with_a_witness_fail_over_in_turn() {
         println!(
             "{from} lost power: down for {downtime:.1?}; PostgreSQL and SQLite lost the last {lost:?} ms"
         );
-        boot(cluster, from);
+        cluster.boot(from);
         cluster.await_alive(to, 2);
         sh(cluster, to, protect).success();
     }
@@ -342,7 +336,7 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
     assert_eq!(predicted.stdout.matches("to `h2`").count(), APPS.len(), "{predicted:?}");
     cluster.control(&["kill", "h1"]);
     assert_all(cluster, "h2", "first");
-    boot(cluster, "h1");
+    cluster.boot("h1");
     await_marker(cluster, "h1", "h2");
     sh(cluster, "h2", protect).success();
 
@@ -460,7 +454,7 @@ fn copy_that_two_apps_shared_takes_over_for_the_one_that_is_left() {
     run("h1", &format!("MUSTER exec -p notes -T cache touch /own/x && {protect}"));
     run("h1", "MUSTER down -p notes && MUSTER down -v -p gallery");
     cluster.control(&["kill", "h1"]);
-    cluster.compose("srv-h2/notes", &app);
+    add_project(cluster, "h2", "notes", &app);
     wait_for("the copy is promoted", LONG_TIMEOUT, || {
         sh(cluster, "h2", "cd notes && MUSTER up --detach && MUSTER volume promote -y notes_own")
             .code
