@@ -9,7 +9,7 @@ pub(crate) mod peer_call;
 pub(crate) mod server;
 pub(crate) mod streams;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -46,6 +46,9 @@ pub(super) enum StreamHeader {
     Pause {
         /// The volumes by their name in Docker.
         volumes: BTreeSet<String>,
+        /// Whether the requesting host understands [`PauseStatus::Ids`].
+        #[serde(default)]
+        with_ids: bool,
     },
     /// Requests container logs as JSON lines.
     Logs(LogsQuery),
@@ -65,6 +68,8 @@ pub(super) enum StreamHeader {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PauseStatus {
+    /// The ids of the volumes. Comes first, unless the host is older.
+    Ids(BTreeMap<String, u64>),
     /// They are paused since this time.
     Since(WallSeconds),
     /// They have continued, and nobody has written to the volumes before.

@@ -12,7 +12,7 @@ use super::handle::Agent;
 use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
 use super::ingress::Ingress;
-use super::volumes::{Mover, expiry, folders, protection};
+use super::volumes::{Mover, expiry, folders, missing, protection};
 use crate::access::dashboard;
 use crate::containers::adoption::Adoptions;
 use crate::containers::docker_api::{self, DockerSockets};
@@ -262,6 +262,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
     agent.keep_running(cluster, "folders", |_, cluster| folders::run(cluster));
+    agent.keep_running(cluster, "missing data", |_, cluster| missing::run(cluster));
     agent.keep_running(cluster, "snapshots", crate::volumes::snapshots::run);
     agent.keep_running(cluster, "rehearsals", crate::apps::submit::rehearsal::expire);
     agent.keep_running(cluster, "protection", protection::run);

@@ -11,6 +11,7 @@ mod files;
 pub(crate) mod folders;
 pub(crate) mod incoming_moves;
 pub(crate) mod locate;
+pub(crate) mod missing;
 pub(crate) mod protection;
 mod recovery;
 pub(crate) mod send;
@@ -39,7 +40,7 @@ use muster_doctor::space_of;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::moves;
-use muster_model::{HostId, Reach, VolumeSpec, WallSeconds, is_path_name};
+use muster_model::{HostId, Reach, VolumeSpec, WallSeconds, is_path_name, is_within};
 use muster_storage::aside::{Reason, set_aside};
 use muster_storage::folders::Folders;
 use muster_storage::size::disk_usage;
@@ -121,6 +122,11 @@ impl Mover {
     /// Returns true if a copy of a volume is in progress.
     pub(super) fn is_copying(&self, name: &str) -> bool {
         self.busy().contains(name)
+    }
+
+    /// Returns true if muster may be replacing a volume, or the folder around a path.
+    pub(super) fn is_changing(&self, name: &str) -> bool {
+        self.busy().iter().any(|busy| is_within(name, busy))
     }
 
     /// Copies a volume that containers on another host may still be using. If `replace` has the current time, an
@@ -211,6 +217,10 @@ impl Mover {
         // Both the start of a container and `arrivals` get here.
         let _guard = self.lock(name, COPY_TIMEOUT).await?;
         if !self.has_content(volume).await? && self.storage.volume(name).await?.is_some() {
+            if self.find_incoming(volume).await?.is_some() {
+                // The agent died right after the rename.
+                self.storage.adopt(name).await?;
+            }
             return self.remove_incoming(volume).await;
         }
         let copied = Arc::new(Copied::default());
@@ -240,6 +250,7 @@ impl Mover {
         let content = content(&volume.spec.name, copy).await?;
         self.storage.ensure_volume(volume).await?;
         rename(content, find(&self.storage, &volume.spec.name).await?.folder).await?;
+        self.storage.adopt(&volume.spec.name).await?;
         self.remove_incoming(volume).await
     }
 
@@ -259,6 +270,7 @@ impl Mover {
             return Err(format!("invalid volume name `{name}`").into());
         }
         let _guard = self.try_lock(name)?;
+        self.storage.verify(name).await?;
         if self.storage.volume(name).await?.is_some() {
             let is_empty = aside::is_empty(&find(&self.storage, name).await?.folder).await?;
             if !is_empty || !self.has_content(volume).await? {

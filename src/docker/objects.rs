@@ -29,6 +29,14 @@ pub struct VolumeInfo {
     pub folder: PathBuf,
 }
 
+impl VolumeInfo {
+    /// Returns its folder if the files are always there. With options, it is only mounted while a container uses it.
+    pub fn plain_folder(self) -> Option<PathBuf> {
+        let is_plain = self.driver == "local" && self.options.is_empty();
+        Some(self.folder).filter(|folder| is_plain && folder.is_absolute())
+    }
+}
+
 /// A network to create: a bridge with an explicit subnet, without Docker's masquerading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateNetwork {

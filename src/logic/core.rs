@@ -23,6 +23,7 @@ mod freeze;
 mod gossip;
 mod handover;
 mod host_autoscaler;
+mod missing;
 mod network_changes;
 mod prepare;
 mod read;
@@ -48,6 +49,7 @@ use self::acknowledgements::Acknowledgements;
 pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
+use self::missing::MissingData;
 use self::network_changes::Fingerprint;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
@@ -167,6 +169,7 @@ pub struct Core {
     /// Volumes whose services are paused at the moment.
     paused: BTreeSet<String>,
     fence: Fence,
+    missing: MissingData,
     /// Whether the previous agent knew nothing of handovers, until they are dropped.
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
@@ -264,6 +267,7 @@ impl Core {
             fence: Fence::new(now.moment),
             follows_older_version,
             promoted: BTreeMap::new(),
+            missing: MissingData::default(),
             names: None,
             refused: BTreeSet::new(),
             members: BTreeSet::new(),

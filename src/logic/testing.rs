@@ -351,14 +351,6 @@ pub fn templates(service: &str) -> Templates {
 
 /// Returns the report of a host that copied `shop_data` from host `from` at this second.
 pub fn standby_copy(from: usize, at: u64) -> HostStandbys {
-    let copy = StandbyCopy {
-        volumes: ["shop_data".to_owned()].into(),
-        from: host(from),
-        at: WallSeconds(at),
-        number: 0,
-        size: 0,
-        sent: 0,
-        paused_ms: 0,
-    };
+    let copy = StandbyCopy::new(["shop_data".to_owned()].into(), host(from), WallSeconds(at), 0);
     HostStandbys { copies: [("shop_data".to_owned(), copy)].into(), ..HostStandbys::default() }
 }

@@ -1,13 +1,14 @@
 //! Decisions about volumes that no single revision can make: which apps use one ([`uses`]), what may be deleted
-//! ([`removal`]), how long replaced data is kept ([`aside`]), how far a move has come ([`moves`]), and which copy is
-//! the current one ([`handover`]). [`protection`] adds [`folders`] and the cluster's defaults. [`admission`] applies
-//! them to a submitted revision.
+//! ([`removal`]), how long replaced data is kept ([`aside`]), how far a move has come ([`moves`]), which copy is
+//! the current one ([`handover`]), and who waits for data that is [`missing`]. [`protection`] adds [`folders`] and the
+//! cluster's defaults. [`admission`] applies them to a submitted revision.
 
 pub mod admission;
 pub mod backups;
 pub mod conflicts;
 pub mod folders;
 pub mod handover;
+pub mod missing;
 pub mod moves;
 pub mod protection;
 pub mod removal;

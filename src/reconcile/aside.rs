@@ -40,6 +40,8 @@ pub enum Reason {
     HostLost,
     /// It is a standby copy, and the original belongs to an app that is down and is no longer copied.
     AppDown,
+    /// It is a standby copy, and the original has since lost most of its files or started over.
+    Emptied,
     /// It is the start of a move from a host that was then removed.
     Incomplete,
     /// It is an anonymous volume, and its replica was removed or has left the host.
@@ -53,7 +55,8 @@ pub enum Reason {
 }
 
 impl Reason {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
+        Self::Emptied,
         Self::Snapshot,
         Self::PartialSnapshot,
         Self::AppDown,
@@ -76,6 +79,7 @@ impl Reason {
             Self::Restored => "muster:restored",
             Self::HostLost => "muster:host-lost",
             Self::AppDown => "muster:app-down",
+            Self::Emptied => "muster:emptied",
             Self::Incomplete => "muster:incomplete",
             Self::ReplicaLeft => "muster:replica-left",
             Self::Snapshot => "muster:snapshot",
@@ -93,6 +97,7 @@ impl Reason {
             Self::Restored => "old data, replaced by a restore",
             Self::HostLost => "standby copy from a lost host",
             Self::AppDown => "last standby copy for an app that is down",
+            Self::Emptied => "standby copy from before its data was lost",
             Self::Incomplete => "incomplete copy from a lost host",
             Self::ReplicaLeft => "data of a replica that left this host",
             Self::Snapshot => "snapshot from before an update",
@@ -104,9 +109,12 @@ impl Reason {
     /// Returns true if this may be the newest remaining copy.
     fn may_be_newest(self) -> bool {
         match self {
-            Self::Moved | Self::Superseded | Self::HostLost | Self::AppDown | Self::Incomplete => {
-                true
-            }
+            Self::Moved
+            | Self::Superseded
+            | Self::HostLost
+            | Self::AppDown
+            | Self::Emptied
+            | Self::Incomplete => true,
             Self::Replaced
             | Self::Restored
             | Self::ReplicaLeft

@@ -76,6 +76,7 @@ pub async fn set_aside(
     at: WallSeconds,
 ) -> Result<Option<PathBuf>, Failure> {
     if storage.volume(name).await?.is_none() {
+        storage.unlist(name).await;
         return Ok(None);
     }
     let folder = move_content_aside(storage, name, reason, at).await?;

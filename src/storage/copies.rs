@@ -8,11 +8,12 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use crate::aside::{self, Reason};
+use crate::folders::Folders;
 use crate::storage::{Storage, find};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::volumes::standby::SUFFIX;
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
-use muster_sync::{Journal, Pass, Progress};
+use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
 
 /// Key of these volumes. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
@@ -82,7 +83,22 @@ impl CopyLocation {
         }
     }
 
-    /// Creates that folder if it does not exist. Fails if something else has taken its place.
+    /// Fails if the disk of a part is not mounted. The part may still be complete, so the copy has to stay as it is.
+    pub async fn check_disks(
+        &self,
+        storage: &Storage,
+        volumes: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        for path in volumes.iter().filter(|name| is_path_name(name)) {
+            let found = storage.on_folder(path, Folders::missing_disk).await;
+            if let Some(reason) = found.map_err(|error| error.sentence())? {
+                return Err(format!("`{path}` {reason}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the folder of a part if it does not exist. Fails if something else has taken its place.
     pub async fn create_part(&self, storage: &Storage, volume: &str) -> Result<PathBuf, String> {
         let folder = self.part(volume);
         if is_path_name(volume) {
@@ -94,6 +110,7 @@ impl CopyLocation {
                 spec,
             };
             storage.ensure_volume(&part).await.map_err(|error| error.sentence())?;
+            storage.note_disk(&part.spec.name).await.map_err(|error| error.sentence())?;
         } else {
             tokio::fs::create_dir_all(&folder).await.map_err(|error| error.to_string())?;
         }
@@ -119,10 +136,11 @@ impl CopyLocation {
     /// Fills an empty part with the newest data of its volume that was set aside on this host, so that only the
     /// differences have to be transferred. That data is only read.
     pub async fn seed(&self, storage: &Storage, volume: &str) -> Result<(), Failure> {
-        // After the loss of a host, the volume has started over.
+        // After the loss of a host or of its files, the volume has started over.
         let all = aside::list(storage).await?.into_iter();
         let related = all.filter(|old| old.original == volume && old.reason != Reason::HostLost);
-        let Some(old) = related.max_by_key(|old| old.at) else { return Ok(()) };
+        let newest = related.max_by_key(|old| old.at).filter(|old| old.reason != Reason::Emptied);
+        let Some(old) = newest else { return Ok(()) };
         let (Ok(old), part) = (find(storage, &old.name()).await, self.part(volume)) else {
             return Ok(());
         };
@@ -141,8 +159,8 @@ impl CopyLocation {
         Ok(blocking(copy).await?)
     }
 
-    /// Returns the state of the copy without the parts that were deleted or emptied, or `None` if no complete part is
-    /// left. Changes nothing, because a disk may only be mounted late.
+    /// Returns the state of the copy without the parts that were deleted, emptied, replaced or rolled back, or `None` if
+    /// no complete part is left. Changes nothing, because a disk may only be mounted late.
     pub async fn present(&self) -> Result<Option<StandbyCopy>, String> {
         let this = self.clone();
         blocking(move || this.read_present()).await
@@ -182,8 +200,20 @@ impl CopyLocation {
         blocking(prepare).await
     }
 
-    /// Commits and applies a journal, after which the copy has this state. Blocks.
-    pub fn apply(&self, journal: Journal, state: &StandbyCopy) -> io::Result<()> {
+    /// Commits and applies a journal, after which the copy has this state. `marks` are those that its parts had when the
+    /// update began. Blocks.
+    pub fn apply(
+        &self,
+        journal: Journal,
+        state: &StandbyCopy,
+        marks: &[(PathBuf, Mark)],
+    ) -> io::Result<()> {
+        for (part, mark) in marks {
+            if mark.compare(&Mark::read(part)?) != Likeness::Same {
+                let part = part.display();
+                return Err(io::Error::other(format!("the disk of `{part}` has been replaced")));
+            }
+        }
         journal.check_space()?;
         journal.commit(&serde_json::to_string(state)?)?;
         muster_sync::apply(&self.root, &self.journal).map(drop)

@@ -9,12 +9,16 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 
+use crate::disk::lock;
+use crate::identity::Absence;
+use crate::known_data::KnownData;
 use crate::mounts::{MOUNT_TABLE, mount_points, share};
 use muster_docker::Labelled;
+use muster_logic::volumes::folders::{ON_FILE_SERVER, SPECIAL_FILE};
 use muster_model::{is_os_path, is_within};
 use muster_swarm::write_private;
 use muster_sync::if_exists;
@@ -33,6 +37,7 @@ pub struct Folders {
     /// Serializes writes, so that readers need not wait for the disk.
     writing: Mutex<()>,
     blocked: Mutex<BTreeMap<String, String>>,
+    known: Arc<KnownData>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,12 +48,12 @@ struct Labels {
 
 impl Folders {
     /// An unreadable list is treated as empty, which leaves all copies alone. Originals are adopted again.
-    pub(crate) fn load(data_dir: &Path) -> Self {
+    pub(crate) fn load(data_dir: &Path, known: Arc<KnownData>) -> Self {
         let file = data_dir.join(FILE);
         let read = if_exists(fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?)));
         let entries = read.inspect_err(|error| tracing::error!(%error, "cannot read {FILE}"));
         let entries = Mutex::new(entries.ok().flatten().unwrap_or_default());
-        Self { file, entries, writing: Mutex::default(), blocked: Mutex::default() }
+        Self { file, entries, writing: Mutex::default(), blocked: Mutex::default(), known }
     }
 
     /// Returns all entries, including those whose disk is not mounted.
@@ -93,7 +98,7 @@ impl Folders {
 
     /// Returns why data of another host cannot be put at a path.
     pub fn conflict(&self, path: &str) -> io::Result<Option<String>> {
-        if let Some(obstacle) = self.obstacle(path)? {
+        if let Some(obstacle) = self.obstacle(path)?.or(self.missing_disk(path)?) {
             return Ok(Some(obstacle));
         }
         let is_taken =
@@ -101,7 +106,14 @@ impl Folders {
         Ok(is_taken.then(|| "already exists".to_owned()))
     }
 
+    /// Returns why nothing may be written at a path: it would go to the system's disk, and be hidden later.
+    pub fn missing_disk(&self, path: &str) -> io::Result<Option<String>> {
+        let disk = self.known.unmounted_disk(path)?;
+        Ok(disk.map(|disk| Absence::AwaitsDisk(disk).to_string()))
+    }
+
     pub(crate) fn create(&self, path: &str, app: String, key: String) -> io::Result<()> {
+        refuse(self.missing_disk(path)?)?;
         if !self.has(path)? {
             refuse(self.conflict(path)?)?;
             self.set(path, Some(Labels { app, key }))?;
@@ -115,6 +127,7 @@ impl Folders {
     }
 
     pub(crate) fn remove(&self, path: &str) -> io::Result<()> {
+        refuse(self.missing_disk(path)?)?;
         if self.has(path)? && exists(path)? {
             match (self.is_original(path), Path::new(path).is_dir()) {
                 (true, _) => fs::remove_dir(path),
@@ -151,7 +164,7 @@ impl Folders {
         let mounts = fs::read_to_string(MOUNT_TABLE)?;
         // First, because a server that is down blocks every access.
         if share(path, &mounts).is_some() {
-            return Ok(Some("is on a file server".to_owned()));
+            return Ok(Some(ON_FILE_SERVER.to_owned()));
         }
         let real = resolve_parents(path)?;
         let kind = if_exists(fs::symlink_metadata(path))?
@@ -165,9 +178,9 @@ impl Folders {
         } else if kind.is_some_and(|kind| kind.is_symlink()) {
             "is a symbolic link"
         } else if kind.is_some_and(|kind| !kind.is_dir() && !kind.is_file()) {
-            "is a socket or a device"
+            SPECIAL_FILE
         } else if share(&real, &mounts).is_some() {
-            "is on a file server"
+            ON_FILE_SERVER
         } else {
             let inner = mount_points(&mounts).filter(|at| is_within(at, &real)).min();
             return Ok(inner.map(|at| {
@@ -230,20 +243,20 @@ fn refuse(reason: Option<String>) -> io::Result<()> {
     reason.map_or(Ok(()), |reason| Err(io::Error::other(format!("it {reason} on this host"))))
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn load(data_dir: &Path) -> Folders {
+        Folders::load(data_dir, Arc::new(KnownData::load(data_dir)))
+    }
+
     /// Runs a test with the path of a folder that does not exist yet.
     fn with_path(test: impl FnOnce(&Folders, &str)) {
         let [state, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let folders = Folders::load(state.path());
+        let folders = load(state.path());
         test(&folders, disk.path().join("data").to_str().unwrap());
-        assert_eq!(Folders::load(state.path()).all(), folders.all(), "the list survives a restart");
+        assert_eq!(load(state.path()).all(), folders.all(), "the list survives a restart");
     }
 
     #[test]

@@ -28,17 +28,40 @@ pub fn mount_points(mounts: &str) -> impl Iterator<Item = String> {
 /// `mounts` is the content of `/proc/self/mountinfo`. Only blocks if an automounter has yet to mount the path.
 pub fn share(path: &str, mounts: &str) -> Option<String> {
     let mut found = file_system(path, mounts)?;
-    if found.0 == "autofs" {
+    if found.kind == "autofs" {
         // The access makes it mount the share, also if the path does not exist.
         let _ = fs::metadata(format!("{path}/."));
         found = file_system(path, &fs::read_to_string(MOUNT_TABLE).ok()?)?;
     }
-    let (kind, source) = found;
+    let FileSystem { kind, source, .. } = found;
     NETWORK_FILE_SYSTEMS.contains(&kind.as_str()).then(|| format!("{kind} {source}"))
 }
 
-/// Returns the type of the file system with a path, and the source of the path.
-fn file_system(path: &str, mounts: &str) -> Option<(String, String)> {
+/// Returns true if a path without links is on a file system that a reboot empties.
+pub fn is_in_memory(path: &str, mounts: &str) -> bool {
+    file_system(path, mounts)
+        .is_some_and(|found| matches!(&*found.kind, "tmpfs" | "ramfs" | "rootfs"))
+}
+
+/// Returns the mount option that a share lacks, if its server lets a dead client keep the files that it had open.
+pub fn option_against_leases(path: &str, mounts: &str) -> Option<&'static str> {
+    let FileSystem { kind, options, .. } = file_system(path, mounts)?;
+    match &*kind {
+        "cifs" | "smb3" if options.split(',').all(|option| option != "nolease") => Some("nolease"),
+        "nfs4" => Some("vers=3"),
+        _ => None,
+    }
+}
+
+/// The file system with a path.
+struct FileSystem {
+    kind: String,
+    /// The source of the path itself, not of the mount.
+    source: String,
+    options: String,
+}
+
+fn file_system(path: &str, mounts: &str) -> Option<FileSystem> {
     let all = mounts.lines().filter_map(|line| {
         let (own, of_type) = line.split_once(" - ")?;
         let (mut own, mut of_type) = (own.split(' ').skip(3), of_type.split(' '));
@@ -46,7 +69,9 @@ fn file_system(path: &str, mounts: &str) -> Option<(String, String)> {
         let (kind, source) = (of_type.next()?, unescape(of_type.next()?));
         let rest = path.strip_prefix(at.trim_end_matches('/'));
         let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
-        Some((at.len(), (kind.to_owned(), format!("{source}{}{rest}", root.trim_end_matches('/')))))
+        let source = format!("{source}{}{rest}", root.trim_end_matches('/'));
+        let options = of_type.next().unwrap_or_default().to_owned();
+        Some((at.len(), FileSystem { kind: kind.to_owned(), source, options }))
     });
     // If several file systems are mounted on one path, the last one is visible.
     all.max_by_key(|(length, _)| *length).map(|(_, found)| found)
@@ -56,4 +81,21 @@ fn file_system(path: &str, mounts: &str) -> Option<(String, String)> {
 fn unescape(text: &str) -> String {
     let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
     escapes.iter().fold(text.to_owned(), |text, (escape, plain)| text.replace(escape, plain))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_with_leases_lack_an_option() {
+        let mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw
+2 1 0:40 / /smb rw - cifs //nas/a rw,vers=3.1.1,cache=strict
+3 1 0:41 / /smb/good rw - cifs //nas/b rw,vers=3.1.1,nolease,cache=strict
+4 1 0:42 / /nfs rw - nfs4 nas:/c rw,vers=4.2
+5 1 0:43 / /nfs3 rw - nfs nas:/d rw,vers=3";
+        let paths = ["/srv", "/smb/a", "/smb/good", "/nfs", "/nfs3/a"];
+        let options = paths.map(|path| option_against_leases(path, mounts));
+        assert_eq!(options, [None, Some("nolease"), None, Some("vers=3"), None]);
+    }
 }

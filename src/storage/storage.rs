@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use crate::disk::blocking;
 use crate::folders::Folders;
+use crate::known_data::KnownData;
 use crate::size::disk_usage_while;
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
@@ -26,6 +27,7 @@ const READS_MAX: usize = 4;
 pub struct Storage {
     docker: Arc<dyn Engine>,
     folders: Arc<Folders>,
+    pub(crate) known: Arc<KnownData>,
     pub(crate) read_permits: Arc<Semaphore>,
 }
 
@@ -65,10 +67,12 @@ impl From<StorageError> for Failure {
 }
 
 impl Storage {
-    /// Loads the list of folders from the agent's data folder.
+    /// Loads the lists of folders and known data from the agent's data folder.
     pub fn load(docker: Arc<dyn Engine>, data_dir: &Path) -> Self {
         let read_permits = Arc::new(Semaphore::new(READS_MAX));
-        Self { docker, folders: Arc::new(Folders::load(data_dir)), read_permits }
+        let known = Arc::new(KnownData::load(data_dir));
+        let folders = Arc::new(Folders::load(data_dir, Arc::clone(&known)));
+        Self { docker, folders, known, read_permits }
     }
 
     /// Returns the managed folders.
@@ -138,23 +142,28 @@ impl Storage {
 
     /// Deletes a volume or a copy of a folder that muster has created. Never deletes files in the folder itself.
     pub async fn remove_volume(&self, name: &str) -> Result<(), StorageError> {
-        if !is_path_name(name) {
-            return Ok(self.docker.remove_volume(name).await?);
+        if is_path_name(name) {
+            let user = self.volume_users(name).await?.pop_first();
+            let remove = move |folders: &Folders, path: &str| match user {
+                Some(user) => Err(io::Error::other(format!("container `{user}` uses it"))),
+                None => folders.remove(path),
+            };
+            self.on_folder(name, remove).await?;
+        } else {
+            self.docker.remove_volume(name).await?;
         }
-        let user = self.volume_users(name).await?.pop_first();
-        self.on_folder(name, move |folders, path| match user {
-            Some(user) => Err(io::Error::other(format!("container `{user}` uses it"))),
-            None => folders.remove(path),
-        })
-        .await
+        self.unlist(name).await;
+        Ok(())
     }
 
     /// Like [`Storage::remove_volume`], but also deletes volumes of other programs.
     pub async fn discard_volume(&self, name: &str) -> Result<(), StorageError> {
-        match is_path_name(name) {
-            true => self.remove_volume(name).await,
-            false => Ok(self.docker.discard_volume(name).await?),
+        if is_path_name(name) {
+            return self.remove_volume(name).await;
         }
+        self.docker.discard_volume(name).await?;
+        self.unlist(name).await;
+        Ok(())
     }
 
     /// Returns the containers that mount it and are not stopped.
@@ -175,14 +184,15 @@ pub async fn find(storage: &Storage, name: &str) -> Result<VolumeInfo, Failure> 
     found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
 }
 
-/// Returns the folder of a volume whose files are always there.
+/// Returns the folder of a volume whose files are always there. Fails if it does not have the data that it had before.
 pub async fn plain_folder(storage: &Storage, name: &str) -> Result<PathBuf, String> {
+    storage.verify(name).await?;
+    unverified_folder(storage, name).await
+}
+
+/// Like [`plain_folder`], for a caller that replaces its content.
+pub async fn unverified_folder(storage: &Storage, name: &str) -> Result<PathBuf, String> {
     let found = storage.volume(name).await.map_err(|error| error.sentence())?;
     let found = found.ok_or_else(|| "it does not exist on this host".to_owned())?;
-    // With options, it is only mounted while a container uses it.
-    let is_plain = found.driver == "local" && found.options.is_empty();
-    match is_plain && found.folder.is_absolute() {
-        true => Ok(found.folder),
-        false => Err("it has a driver or driver options".to_owned()),
-    }
+    found.plain_folder().ok_or_else(|| "it has a driver or driver options".to_owned())
 }

@@ -16,6 +16,7 @@ use rustix::process::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 
 use crate::files::open_entry;
+use crate::mark;
 use crate::open_beneath::path_of;
 use crate::relative_path::RelativePath;
 
@@ -25,6 +26,8 @@ const TIMESTAMP_GRANULARITY: u64 = 2;
 const VALUE_MAX: usize = 64 * 1024;
 /// Docker sets this label itself.
 const SELINUX_LABEL: &[u8] = b"security.selinux";
+/// Prefix of attributes such as `btrfs.compression`, which say how a file is stored.
+const BTRFS_PREFIX: &[u8] = b"btrfs.";
 
 /// Attributes of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +87,9 @@ impl Attributes {
             removexattr(path, name.0.as_path())?;
         }
         for (name, value) in self.extended.iter().filter(|one| !before.contains(one)) {
-            setxattr(path, name.0.as_path(), value.0.as_os_str().as_bytes(), XattrFlags::empty())?;
+            let (name, value) = (name.0.as_path(), value.0.as_os_str().as_bytes());
+            setxattr(path, name, value, XattrFlags::empty())
+                .map_err(|error| refusal(name, error))?;
         }
         Ok(())
     }
@@ -113,6 +118,24 @@ pub(crate) fn set_time(path: &Path, (seconds, nanoseconds): (i64, i64)) -> io::R
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
+/// Returns false for attributes that belong to one host.
+fn is_copied(name: &[u8]) -> bool {
+    let is_mark = mark::ATTRIBUTES.iter().any(|own| own.as_bytes() == name);
+    !(name.is_empty() || name == SELINUX_LABEL || name.starts_with(BTRFS_PREFIX) || is_mark)
+}
+
+/// Explains why a file system has refused an extended attribute.
+fn refusal(name: &Path, error: Errno) -> io::Error {
+    let remedy = match name.as_os_str().as_bytes().starts_with(b"system.posix_acl") {
+        true => "enable ACLs there (on ZFS, with `acltype=posix`)",
+        false => "remove it from the original with `setfattr -x`, or use the same file system",
+    };
+    let (name, error) = (name.display(), io::Error::from(error));
+    let message =
+        format!("the file system cannot store the attribute `{name}` ({error}); {remedy}");
+    io::Error::new(error.kind(), message)
+}
+
 /// Reads the extended attributes of a file. File systems without any have none.
 fn read_xattrs(path: &Path) -> io::Result<Vec<(RelativePath, RelativePath)>> {
     // Most files have none, and need no buffer.
@@ -125,8 +148,7 @@ fn read_xattrs(path: &Path) -> io::Result<Vec<(RelativePath, RelativePath)>> {
     names.truncate(length);
     let name = |bytes: &[u8]| RelativePath(PathBuf::from(std::ffi::OsStr::from_bytes(bytes)));
     let mut found = Vec::new();
-    for one in names.split(|byte| *byte == 0).filter(|one| !one.is_empty() && *one != SELINUX_LABEL)
-    {
+    for one in names.split(|byte| *byte == 0).filter(|name| is_copied(name)) {
         let mut value = vec![0; VALUE_MAX];
         match getxattr(path, one, value.as_mut_slice()) {
             Ok(length) => found.push((name(one), name(&value[..length]))),

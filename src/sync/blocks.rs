@@ -21,6 +21,10 @@ fn is_zeros(bytes: &[u8]) -> bool {
     *bytes == ZEROS[..bytes.len()]
 }
 
+/// Number of zero bytes in a row after which the reader seeks the end of the hole. On ZFS, each seek makes the writers of
+/// the file wait for its pending changes.
+const SEEK_THRESHOLD: u64 = 1 << 20;
+
 /// Reads the non-zero blocks of a file.
 pub(crate) struct BlockReader<'f> {
     file: &'f File,
@@ -38,6 +42,7 @@ impl<'f> BlockReader<'f> {
 
     /// Returns the next block and its offset.
     pub(crate) fn read(&mut self) -> io::Result<Option<(u64, &[u8])>> {
+        let mut zeros_start = self.offset;
         while !self.is_at_end {
             let (offset, length) = (self.offset, self.fill()?);
             self.offset += length as u64;
@@ -45,8 +50,9 @@ impl<'f> BlockReader<'f> {
             if !is_zeros(&self.block[..length]) {
                 return Ok(Some((offset, &self.block[..length])));
             }
-            if !self.is_at_end {
+            if !self.is_at_end && self.offset - zeros_start >= SEEK_THRESHOLD {
                 self.skip_hole()?;
+                zeros_start = self.offset;
             }
         }
         Ok(None)

@@ -109,6 +109,38 @@ pub(crate) fn allocated_size(root: &File, path: &Path) -> io::Result<u64> {
     Ok(sum)
 }
 
+/// Counts everything but folders at and below a path, up to `limit`.
+pub(crate) fn count_files(root: &File, path: &Path, limit: u64) -> io::Result<u64> {
+    let found = if_exists(open_beneath(root, path).and_then(|file| file.metadata()))?;
+    let mut count = u64::from(found.is_some_and(|found| !found.is_dir()));
+    let visit = |_: &Path, _: &DirEntry| {
+        count += 1;
+        if count < limit { Ok(()) } else { Err(io::ErrorKind::QuotaExceeded.into()) }
+    };
+    let walked = walk(root, path, |_, _| Ok(()), visit);
+    if count < limit { walked.map(|()| count) } else { Ok(limit) }
+}
+
+/// Returns true if a file is on a FUSE file system, such as mergerfs or a user share of Unraid.
+pub(crate) fn is_on_fuse(file: &File) -> io::Result<bool> {
+    const FUSE_SUPER_MAGIC: rustix::fs::FsWord = 0x6573_5546;
+    Ok(rustix::fs::fstatfs(file)?.f_type == FUSE_SUPER_MAGIC)
+}
+
+/// Writes all changes in the file system with this file to the disk.
+///
+/// # Errors
+///
+/// If a write has failed.
+pub fn flush(file: &File) -> io::Result<()> {
+    rustix::fs::syncfs(file)?;
+    // The kernel does not pass that call on to a FUSE server, whose own files are on other file systems.
+    if is_on_fuse(file)? {
+        rustix::fs::sync();
+    }
+    Ok(())
+}
+
 /// Opens a folder below another one, without following links.
 pub(crate) fn open_folder(root: &File, path: &Path) -> io::Result<File> {
     let folder = open_beneath(root, path)?;

@@ -4,6 +4,7 @@
 //! The journal contains the changed blocks and a listing of the folders. Applying it is idempotent, so it can be
 //! repeated after a crash.
 
+mod losses;
 mod state;
 
 use std::collections::{HashMap, HashSet};
@@ -14,11 +15,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use self::losses::Replacement;
 use self::state::{STEPS_FILE, State, TEMP_SUFFIX, has_entries, rename};
 pub use self::state::{Summary, set_note, summary};
 use crate::draft::{Draft, Drafts, StoredBlock};
 use crate::files::{error_context, open_root};
 use crate::index::Index;
+use crate::mark::{Likeness, Mark};
 use crate::pass::Pass;
 use crate::receive::{Progress, Receiver};
 use crate::record::{Findings, Listing, Recorder};
@@ -41,6 +44,9 @@ enum Entry {
         path: RelativePath,
         /// Whether only changed entries are listed.
         partial: bool,
+        /// The folder for which the changes were recorded. Another disk may be in its place when they are applied.
+        #[serde(default)]
+        mark: Option<Mark>,
     },
     /// A message of the sender, without its bytes.
     Item(Item),
@@ -76,6 +82,8 @@ pub struct Journal {
     pub(crate) unsure: HashSet<RelativePath>,
     /// The same after this journal was applied.
     next_unsure: HashSet<RelativePath>,
+    /// What the last pass replaces in each copy.
+    replacements: HashMap<PathBuf, Replacement>,
 }
 
 impl Journal {
@@ -105,6 +113,7 @@ impl Journal {
             drafts: Drafts::create(&at.join(DRAFTS_FILE))?,
             unsure,
             next_unsure: HashSet::new(),
+            replacements: HashMap::new(),
         })
     }
 
@@ -147,6 +156,18 @@ impl Journal {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the last pass would leave a copy with fewer than half of its files.
+    ///
+    /// # Errors
+    ///
+    /// If the copy cannot be read.
+    pub fn empties(&self, copy: &Path) -> io::Result<bool> {
+        let Some(replacement) = self.replacements.get(copy) else { return Ok(false) };
+        open_root(copy)
+            .and_then(|root| replacement.empties(&root))
+            .map_err(error_context("read", copy))
     }
 
     /// Receives a folder from [`send`](crate::send()). `part` is the name of its copy. An early pass only collects
@@ -194,6 +215,7 @@ impl Journal {
         let header = Entry::Existing {
             path: RelativePath(path.to_owned()),
             partial: listing == Listing::Changes,
+            mark: Some(Mark::read(copy).map_err(error_context("open", copy))?),
         };
         self.record((path, header), (pass, listing), link, progress)
     }
@@ -212,7 +234,12 @@ impl Journal {
         }
         let findings = Recorder::new(self, path, (pass, listing), to, progress)?.run(from);
         *self.lengths.entry(self.root.join(path)).or_default() += self.length - before;
-        findings.inspect(|_| self.is_partial = was_partial)
+        let findings = findings?;
+        self.is_partial = was_partial;
+        if pass == Pass::Last {
+            self.replacements.insert(self.root.join(path), Replacement::of(listing, &findings));
+        }
+        Ok(findings)
     }
 
     fn append_entry(&mut self, entry: &Entry) -> io::Result<()> {
@@ -314,8 +341,12 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
                 receiver = Some(Receiver::for_replay(copy, index, &progress)?);
                 copies.push(name);
             }
-            Entry::Existing { path, partial } => {
+            Entry::Existing { path, partial, mark } => {
                 let copy = root.join(&path.0);
+                let found = Mark::read(&copy)?;
+                if mark.is_some_and(|mark| mark.compare(&found) != Likeness::Same) {
+                    return Err(invalid("another folder has taken the place of a copy"));
+                }
                 let index = if partial { Index::open(&copy) } else { Index::load(&copy) }?;
                 receiver = Some(Receiver::for_replay(copy, index, &progress)?);
                 copies.push(path);
@@ -328,9 +359,12 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
                 receiver.as_mut().ok_or_else(missing)?.handle(&Item::Block { offset }, &block)?;
             }
             Entry::Done(note) => {
+                let mark =
+                    |copy: &RelativePath| Ok((copy.clone(), Mark::advance(&root.join(&copy.0))?));
+                let marks = copies.iter().map(mark).collect::<io::Result<_>>()?;
                 copies.retain(|copy| has_entries(&root.join(&copy.0)).unwrap_or(true));
                 let filled = copies.into_iter().collect();
-                return Ok(State { note, unsure: serde_json::from_slice(&bytes)?, filled });
+                return Ok(State { note, unsure: serde_json::from_slice(&bytes)?, filled, marks });
             }
         }
     }

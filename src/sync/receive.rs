@@ -8,8 +8,6 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::syncfs;
-
 use crate::attributes::{Attributes, set_time};
 use crate::blocks::{self, Hashes};
 use crate::files::{
@@ -387,9 +385,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         if let Some(path) = self.requested.keys().next() {
             return Err(error_context("write", &self.root_path.join(path))(content_missing()));
         }
-        syncfs(&self.root)
-            .map_err(io::Error::from)
-            .map_err(error_context("write", &self.root_path))?;
+        crate::flush(&self.root).map_err(error_context("write", &self.root_path))?;
         match self.pass == Pass::Early || self.is_replay {
             true => self.index.save(),
             false => self.index.remove(),

@@ -36,6 +36,17 @@ pub(crate) struct Findings {
     pub(crate) differences: Differences,
     /// For [`Listing::Changes`]: the paths that are replaced, with everything below them.
     pub(crate) touched: HashSet<PathBuf>,
+    /// Number of listed entries other than folders.
+    pub(crate) n_files: u64,
+}
+
+impl Findings {
+    /// Returns the touched paths that are not below another one.
+    pub(crate) fn roots(&self) -> Vec<PathBuf> {
+        let is_covered =
+            |path: &PathBuf| path.ancestors().skip(1).any(|above| self.touched.contains(above));
+        self.touched.iter().filter(|path| !is_covered(path)).cloned().collect()
+    }
 }
 
 /// Processes the sender's messages. Stored paths are relative to the copy.
@@ -128,6 +139,8 @@ impl<'j, W: Write> Recorder<'j, W> {
     /// Adds a message to the findings.
     fn examine(&mut self, item: &Item) -> io::Result<()> {
         let ((path, folder), findings) = (&self.folder, &mut self.findings);
+        findings.n_files +=
+            u64::from(matches!(item, Item::File(_) | Item::Link { .. } | Item::Special { .. }));
         match (self.listing, item) {
             (Listing::All, _) | (Listing::Changes, Item::Subfolder { .. }) => {}
             (Listing::Scan, _) => {

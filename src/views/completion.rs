@@ -205,7 +205,9 @@ fn has_started(status: &ReplicaStatus) -> bool {
         Phase::Running | Phase::Backoff | Phase::Completed => true,
         // Without an exit code, it could not be started.
         Phase::Failed => status.exit_code.is_some(),
-        Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => status.restarts > 0,
+        Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => {
+            status.restarts > 0 && status.held.is_none()
+        }
     }
 }
 

@@ -47,7 +47,7 @@ fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v Str
     })
 }
 
-/// Backups of folders belong to their paths, which `up` on a laptop would turn into new volumes.
+/// Backups of folders outside the project belong to their paths, which `up` on a laptop may turn into new volumes.
 fn recovery_hint(view: &ClusterView<'_>, Revision { app, .. }: &Revision) -> String {
     let folder = view.state.winner(app).and_then(|winner| winner.data.folder.as_ref());
     let folder = folder.map_or("the same folder as before".to_owned(), |path| format!("`{path}`"));

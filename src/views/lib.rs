@@ -11,6 +11,7 @@ pub mod history;
 pub mod hosts;
 pub mod ingress;
 mod inventory;
+pub mod missing_data;
 pub mod networks;
 mod nodes;
 pub mod preview;
@@ -21,7 +22,7 @@ mod rollouts;
 pub mod snapshots;
 pub mod sources;
 pub mod standby_health;
-mod standbys;
+pub mod standbys;
 pub mod whatif;
 pub mod witness;
 
@@ -36,7 +37,7 @@ use self::completion::{
 };
 pub use self::nodes::nodes;
 use self::replicas::{
-    failed_move, image, parse_replica, set_lan_addresses, waiting_reason, with_next_restart,
+    failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_reason, waiting_view,
 };
 use self::rollouts::{current_targets, rollout};
 use self::standbys::annotate_standbys;
@@ -51,8 +52,8 @@ use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::shares;
 use muster_model::{
-    AppName, Assignment, Availability, Health, Held, HostId, Intent, Past, Phase, Plan, ReplicaId,
-    ReplicaStatus, Replicas, Route, SealedRevision, ServiceName, Stage, Waiting, WallSeconds,
+    AppName, Assignment, Availability, Held, HostId, Intent, Phase, Plan, ReplicaId, ReplicaStatus,
+    Replicas, Route, SealedRevision, ServiceName, Stage, Waiting, WallSeconds,
 };
 
 /// Returns every app that is running or being removed.
@@ -361,60 +362,6 @@ fn assigned_view(
         shown.reason = Some("its host has not reported a status yet".to_owned());
     }
     shown.reason = shares::explain(view, assignment).or(shown.reason);
+    missing_data::annotate(view, revision, assignment, &mut shown);
     shown
-}
-
-fn from_status(
-    view: &ClusterView<'_>,
-    revision: &SealedRevision,
-    host: &HostId,
-    status: &ReplicaStatus,
-    wall: WallSeconds,
-) -> ReplicaView {
-    ReplicaView {
-        replica: status.replica.clone(),
-        host: view.host_name(host),
-        phase: Some(status.phase),
-        health: status.health,
-        ready: status.ready,
-        current: false,
-        image: image(view, revision, &status.replica.service, Some(&status.spec_hash)),
-        addresses: status.addresses.clone(),
-        restarts: status.restarts,
-        container: status.container.clone(),
-        age_seconds: wall.0.saturating_sub(status.since.0),
-        reason: with_next_restart(status, wall),
-        stuck: false,
-        held: status.held,
-        exit_code: status.exit_code,
-        began: status.began.map(|start| start.0),
-        past: status.past.clone(),
-    }
-}
-
-fn waiting_view(
-    view: &ClusterView<'_>,
-    revision: &SealedRevision,
-    replica: ReplicaId,
-    reason: String,
-) -> ReplicaView {
-    ReplicaView {
-        host: String::new(),
-        phase: None,
-        health: Health::None,
-        ready: false,
-        current: false,
-        image: image(view, revision, &replica.service, None),
-        addresses: BTreeMap::new(),
-        restarts: 0,
-        container: None,
-        age_seconds: 0,
-        reason: (!reason.is_empty()).then_some(reason),
-        stuck: false,
-        held: None,
-        exit_code: None,
-        began: None,
-        past: Past::default(),
-        replica,
-    }
 }

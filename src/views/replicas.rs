@@ -1,9 +1,12 @@
-//! Details of a replica besides its status. Pure.
+//! Describes one replica. Pure.
+
+use std::collections::BTreeMap;
 
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_model::{
-    Assignment, Plan, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Waiting, WallSeconds,
+    Assignment, Health, HostId, Past, Plan, ReplicaId, ReplicaStatus, SealedRevision, ServiceName,
+    Waiting, WallSeconds,
 };
 
 /// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
@@ -63,7 +66,7 @@ pub(super) fn parse_replica(text: &str) -> Option<ReplicaId> {
 }
 
 /// Returns why a replica is not ready, and when it is restarted.
-pub(super) fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
+fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
     let left = status.again.and_then(|again| again.0.checked_sub(wall.0));
     let left = left.filter(|left| (1..=RESTART_DELAY_MAX).contains(left));
     let reason = status.reason.as_ref()?;
@@ -79,5 +82,64 @@ pub(super) fn waiting_reason(view: &ClusterView<'_>, waiting: &Waiting) -> Strin
             )
         }
         other => other.to_string(),
+    }
+}
+
+/// Describes a replica that its host has reported.
+pub(super) fn from_status(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    host: &HostId,
+    status: &ReplicaStatus,
+    wall: WallSeconds,
+) -> ReplicaView {
+    ReplicaView {
+        replica: status.replica.clone(),
+        host: view.host_name(host),
+        phase: Some(status.phase),
+        health: status.health,
+        ready: status.ready,
+        current: false,
+        image: image(view, revision, &status.replica.service, Some(&status.spec_hash)),
+        addresses: status.addresses.clone(),
+        restarts: status.restarts,
+        container: status.container.clone(),
+        age_seconds: wall.0.saturating_sub(status.since.0),
+        reason: with_next_restart(status, wall),
+        stuck: false,
+        missing_data: None,
+        held: status.held,
+        exit_code: status.exit_code,
+        began: status.began.map(|start| start.0),
+        past: status.past.clone(),
+    }
+}
+
+/// Describes a replica that has no container yet.
+pub(super) fn waiting_view(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    replica: ReplicaId,
+    reason: String,
+) -> ReplicaView {
+    ReplicaView {
+        host: String::new(),
+        phase: None,
+        health: Health::None,
+        ready: false,
+        current: false,
+        image: image(view, revision, &replica.service, None),
+        addresses: BTreeMap::new(),
+        restarts: 0,
+        container: None,
+        age_seconds: 0,
+        reason: (!reason.is_empty()).then_some(reason),
+        stuck: false,
+        missing_data: None,
+        held: None,
+        exit_code: None,
+        began: None,
+        past: Past::default(),
+        replica,
     }
 }

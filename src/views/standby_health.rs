@@ -3,16 +3,10 @@
 use std::cmp::Reverse;
 
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::missing::lacks;
 use muster_logic::volumes::snapshots::is_on_trial;
 use muster_logic::volumes::standby::{Group, groups, keepers};
 use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
-
-/// A copy may be late by this many intervals, within the bounds of [`LATE_SECS_MIN`] and [`LATE_SECS_MAX`].
-const LATE_INTERVALS: u64 = 5;
-/// Seconds in which a failed update is retried at least once.
-const LATE_SECS_MIN: u64 = 60;
-/// Seconds after which even a daily copy is overdue.
-const LATE_SECS_MAX: u64 = 600;
 
 /// Volumes with fewer up-to-date standby copies than they should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +17,8 @@ pub struct Overdue {
     pub hosts: Vec<String>,
     /// Age of the newest copy on these hosts in seconds, if they have any.
     pub age: Option<u64>,
+    /// Why their updates fail, if one of them says so.
+    pub cause: Option<String>,
 }
 
 /// Returns the volumes of running apps whose copies are overdue.
@@ -61,20 +57,19 @@ fn check_group(
     now: WallSeconds,
 ) -> Option<Overdue> {
     let from = group.host(&plan.pins).filter(|_| !is_on_trial(view, group.volumes.keys()))?;
-    // A dead host has an alert of its own, and Docker only creates a volume for its first container.
-    let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
+    // A dead host and missing data have alerts of their own, and Docker only creates a volume for its first container.
+    let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead);
+    let source = source.filter(|_| !lacks(view, from, group))?;
     group.volumes.keys().find(|volume| {
         source.facts.has_volume(volume) || source.facts.blocked_paths.contains_key(*volume)
     })?;
-    let every = group.rules.every;
-    let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_SECS_MIN, LATE_SECS_MAX);
     let age = |host| group.copy_on(view, host).map(|copy| now.0.saturating_sub(copy.at.0));
-    let is_fresh = |host| age(host).is_some_and(|age| age <= every.saturating_add(late));
+    let is_fresh = |host| age(host).is_some_and(|age| age <= group.rules.age_max());
     let mut hosts = keepers(view, (revision, group), from, now);
     // A host that no longer keeps the copy still has it until its successor does.
     let n_fresh = view.hosts.keys().filter(|host| **host != from && is_fresh(**host)).count();
     if n_fresh >= hosts.len().max(1)
-        || now.0.saturating_sub(wanted_since(view, plan, group).0) <= late
+        || now.0.saturating_sub(wanted_since(view, plan, group).0) <= group.rules.tolerance()
     {
         return None;
     }
@@ -82,6 +77,7 @@ fn check_group(
     Some(Overdue {
         volume: group.name().to_owned(),
         age: hosts.iter().filter_map(|host| age(*host)).min(),
+        cause: hosts.iter().find_map(|host| group.stall_on(view, host)).cloned(),
         hosts: hosts.into_iter().map(|host| view.host_name(host)).collect(),
     })
 }

@@ -94,6 +94,7 @@ mod network {
 
 mod volumes {
     mod command_sequences;
+    mod disks;
     mod expiry;
     mod file_sync;
     mod folders;

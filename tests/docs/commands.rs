@@ -102,6 +102,7 @@ those that it can see in the file, and `up` the others.
 | a service opens none of its `ports` | fails `up` after ten minutes, and keeps it running | exit code 0 means that the app serves |
 | an update fails | [restores the previous version](../guides/updates.md#when-an-update-fails) | the app stays up |
 | you remove a service from the file | removes its containers, and keeps its volumes | the file describes the whole app |
+| you delete a folder or volume that a service has used, without `down -v` | [waits for it](../guides/disks.md) until you run `muster volume forget` | a missing disk looks the same |
 | `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
 | you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers). `restart` only warns | the container may be on another machine |
 | a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |

@@ -35,7 +35,7 @@ fn sync_standbys(world: &mut World) {
                 continue;
             }
             let at = world.wall(source);
-            let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
+            let copy = StandbyCopy::new(volumes, from, at, number);
             let event = StandbyEvent::Copied(name, copy);
             world.event(index, Event::Standby(Box::new(event)));
         }
@@ -114,6 +114,42 @@ pub(crate) fn cuts(run: &mut Run) {
         advance(run, Duration::from_secs(20));
         run.expect_settled("after the cut");
     }
+}
+
+/// The disk with the volume goes missing for a while, and the agent may crash or be cut off around its return.
+pub(crate) fn missing_disks(run: &mut Run) {
+    for _ in 0..3 {
+        let from = setup(run, true);
+        run.world.contents.missing.insert(from, [(VOLUME.to_owned(), "is gone".to_owned())].into());
+        run.world.observe(from);
+        let absence = run.wait_millis(5_000, 40_000);
+        let host = run.world.host_of("db");
+        assert_ne!(host, Some(from), "it runs without its data");
+        assert!(absence >= FAST_TAKEOVER_DELAY || host.is_none(), "a late disk was not awaited");
+        assert!(absence < FAST_TAKEOVER_DELAY + Duration::from_secs(10) || host.is_some());
+        match run.rng.below(3) {
+            0 => run.crash_an_agent(3_000),
+            1 => run.world.isolate(from),
+            _ => {}
+        }
+        run.world.contents.missing.clear();
+        run.world.observe(from);
+        run.wait_millis(0, 15_000);
+        run.world.network.cut.clear();
+        advance(run, Duration::from_secs(40));
+        run.expect_settled("after the disk came back");
+    }
+}
+
+/// The host loses power together with another one, which boots at once and has never heard from it.
+pub(crate) fn deaths_with_a_reboot(run: &mut Run) {
+    let from = setup(run, true);
+    let other = run.world.others(from)[usize::from(run.rng.below(2) == 0)];
+    run.world.power_off(from);
+    run.world.power_off(other);
+    run.wait_millis(0, 5_000);
+    run.world.power_on(other);
+    run.expect_failover("db", from);
 }
 
 /// Random power cuts, link failures and agent crashes.

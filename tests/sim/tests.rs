@@ -168,6 +168,16 @@ fn volume_with_standbys_never_has_two_writers() {
     run_sampled(ALL_SEEDS, SEEDS, "standby_chaos", standby::chaos, &[3, 4, 5]);
 }
 
+#[test]
+fn service_waits_for_a_late_disk_and_fails_over_from_a_missing_one() {
+    run_seeds("standby_missing_disks", standby::missing_disks, &[3, 5]);
+}
+
+#[test]
+fn rebooted_coordinator_fails_over_on_the_word_of_another_host() {
+    run_seeds("standby_deaths_with_a_reboot", standby::deaths_with_a_reboot, &[3]);
+}
+
 fn explore_data(hosts: data::Hosts, shared: data::Shared) {
     let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
     let seeds = first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS);

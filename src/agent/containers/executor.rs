@@ -17,9 +17,9 @@ use crate::images::emulation::can_run;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
 use crate::monitoring::logs::{Masks, mask_message, mask_output};
-use crate::volumes::Mover;
 use crate::volumes::shares::{check_restart, check_start};
 use crate::volumes::standby::takeover;
+use crate::volumes::{Mover, missing};
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, EngineError, Exec, ExecEnd};
 use muster_logic::autoscale::vertical;
@@ -268,6 +268,8 @@ impl Executor {
             let agent = (&*self.mover, &progress.core, &self.observer);
             takeover::complete(&self.storage, agent, &run.replica.app, promotion).await?;
         }
+        let mut needs = missing::needs_of(&progress.core, &run.replica, run.generation).await?;
+        missing::check_start(&progress.core, &self.storage, &needs).await?;
         for spec in run.volumes.values().filter(|spec| spec.external) {
             // Docker would create an empty one.
             if self.engine.volume(&spec.name).await?.is_none() {
@@ -288,7 +290,7 @@ impl Executor {
         }
         self.docker_sockets.mount(&mut container).await?;
         let own = match run.keeps_data {
-            true => self.keep_anonymous(&mut container).await?,
+            true => self.keep_anonymous(&mut container, &progress.core, &mut needs).await?,
             false => Vec::new(),
         };
         // Fetching the image and the volumes may have taken long.
@@ -299,19 +301,27 @@ impl Executor {
             true => self.adoptions.replace(container, &own).await,
             false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),
         };
+        missing::record_new(&self.storage, &needs).await;
         let Err(failure) = started else { return Ok(()) };
         let reason = mask_message(&progress.core, run.replica.app, failure.reason).await;
         Err(Failure { reason, ..failure })
     }
 
-    /// Mounts the anonymous volumes of the previous container on this host, which must have stopped. Returns them.
+    /// Mounts the anonymous volumes of the previous container on this host, which must have stopped. Returns them, and
+    /// adds them to `needs`.
     async fn keep_anonymous(
         &self,
         container: &mut CreateContainer,
+        core: &CoreHandle,
+        needs: &mut missing::Needs,
     ) -> Result<Vec<CreateVolume>, Failure> {
         let image = self.engine.image(&container.spec.image).await?;
         let Some(image) = image else { return Ok(Vec::new()) };
         let own = keep_anonymous(container, &image);
+        let names = own.iter().map(|volume| volume.spec.name.clone()).collect();
+        let anonymous = missing::anonymous_needs(core, &container.replica, names).await?;
+        missing::check_start(core, &self.storage, &anonymous).await?;
+        needs.extend(anonymous);
         for volume in &own {
             await_release(&self.storage, &volume.spec.name, RELEASE_TIMEOUT).await?;
             self.engine.ensure_volume(volume).await?;

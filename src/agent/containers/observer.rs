@@ -220,9 +220,8 @@ impl Observer {
 
     /// Observes containers, networks and volumes.
     async fn observe(&mut self) {
-        let engine = &self.deps.engine;
-        let all =
-            tokio::try_join!(engine.containers(), engine.networks(), self.deps.storage.volumes());
+        let (engine, storage) = (&self.deps.engine, &self.deps.storage);
+        let all = tokio::try_join!(engine.containers(), engine.networks(), storage.owned_volumes());
         let app = |name: &str| AppName::from(name);
         match all {
             Ok((mut containers, networks, volumes)) => {
@@ -245,6 +244,7 @@ impl Observer {
                 self.set_facts(|facts| {
                     (facts.volumes, facts.anonymous_volumes) = (names, anonymous);
                     facts.blocked_paths = folders.blocked();
+                    facts.missing_data = self.deps.storage.missing();
                 })
                 .await;
                 // `down -v` leaves folders alone.

@@ -22,8 +22,9 @@ use muster_git::webhooks::Webhook;
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
+use muster_storage::mounts;
 use muster_views::standby_health::{Overdue, overdue, without_failover};
-use muster_views::{protection, whatif, witness};
+use muster_views::{missing_data, protection, whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -37,6 +38,7 @@ impl Checks for Agent {
         let now = cluster.core.now().wall;
         let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
+        all.extend(cluster.core.query(|core| missing_data::findings(&core.view())).await?);
         for floating in cluster.core.query(crate::floating::list).await? {
             let found = floating
                 .problem
@@ -113,6 +115,7 @@ impl Agent {
         findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);
         findings.extend(muster_doctor::judge_resolver(None, &resolver));
         findings.extend(traffic);
+        findings.extend(check_witness_mount(cluster).await);
         findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
             let remedy = format!("run `muster node reboot {}`", cluster.settings.name);
@@ -129,6 +132,17 @@ impl Agent {
         [muster_doctor::fix(AgentState::Member).await, muster_doctor::open_ports(ports).await]
             .concat()
     }
+}
+
+/// Warns if the witness is on a share where a dead host can block the other one.
+async fn check_witness_mount(cluster: &Cluster) -> Option<Finding> {
+    let path = cluster.core.query(|core| witness::overview(&core.view()).location).await.ok()??;
+    let mounts = tokio::fs::read_to_string(mounts::MOUNT_TABLE).await.ok()?;
+    let option = mounts::option_against_leases(&path, &mounts)?;
+    let found = format!(
+        "if the other host dies, its files in `{path}` may stay locked, which delays a failover"
+    );
+    Some(Finding::warning("witness", found, format!("mount that share with the option `{option}`")))
 }
 
 /// Returns the ports of the ingress, the dashboard and webhooks, if they are in use.

@@ -6,7 +6,6 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::syncfs;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -66,7 +65,7 @@ fn extract(archive: impl Read, folder: &Path, request: &FillVolume) -> io::Resul
     let (user, group) = request.owner;
     chown(folder, Some(user), Some(group))?;
     fs::set_permissions(folder, Permissions::from_mode(request.mode & 0o7777))?;
-    Ok(syncfs(File::open(folder)?)?)
+    muster_sync::flush(&File::open(folder)?)
 }
 
 #[cfg(test)]

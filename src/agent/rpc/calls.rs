@@ -70,6 +70,8 @@ peer_calls! {
     DEBUG "read_chunk" ReadChunk { at: muster_api::VolumePath, offset: u64 } => "chunk" muster_storage::files::Chunk;
     /// Removes volumes from the host.
     INFO "remove_volumes" RemoveVolumes(muster_api::RemoveVolumes) => "volumes_removed" Vec<RemovedVolume>;
+    /// Gives up data that the host cannot find.
+    INFO "forget_data" ForgetData(muster_api::ForgetData) => "data_forgotten" Vec<muster_api::MissingData>;
     /// Copies a volume to the host while containers use it.
     INFO "copy_volume" CopyVolume(Box<muster_api::CopyVolume>) => "volume_copied" VolumeCopied;
     /// Copies most of these volumes and folders for a snapshot, while containers use them.

@@ -88,6 +88,7 @@ impl Agent {
             Request::RemoveVolumes(call, reply) => {
                 reply(self.remove_local_volumes(cluster, &call.0).await)
             }
+            Request::ForgetData(call, reply) => reply(cluster.forget_data(&call.0).await),
             Request::CopyVolume(call, reply) => reply(self.fetch_volume(cluster, &call.0).await),
             Request::PrepareSnapshot(call, reply) => reply(cluster.copy_early(&call.0).await),
             Request::CloneData(call, reply) => {

@@ -157,9 +157,10 @@ impl Agent {
                 let serve = volumes::send::serve_changes(cluster, from, volumes, link);
                 supervisor.spawn_until_stop("volume-out", serve);
             }
-            Ok(StreamHeader::Pause { volumes }) => {
+            Ok(StreamHeader::Pause { volumes, with_ids }) => {
                 // Runs to completion, so that services continue when the agent stops.
-                let serve = quiesce::serve(Arc::clone(cluster), volumes, (send, receive));
+                let request = quiesce::Request { peer: from, volumes, with_ids };
+                let serve = quiesce::serve(Arc::clone(cluster), request, (send, receive));
                 drop(supervisor.spawn("pause", serve));
             }
             Ok(StreamHeader::Logs(query)) => {

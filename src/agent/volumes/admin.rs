@@ -12,10 +12,11 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{
-    ApiError, BrowseVolume, CancelVolumeTask, ClusterVolumes, CopyVolume, HostVolumes, MovePlan,
-    MovePreview, MoveVolume, PlanMove, Principal, PromoteVolume, Protect, ProtectionPlan,
-    RemoveVolumes, RemovedVolume, StartVolumeTask, VolumeContent, VolumeCopied, VolumeDownload,
-    VolumePath, VolumePromoted, VolumeTask, VolumeView, Volumes, VolumesRemoved,
+    ApiError, BrowseVolume, CancelVolumeTask, ClusterVolumes, CopyVolume, DataForgotten,
+    ForgetData, HostVolumes, MovePlan, MovePreview, MoveVolume, PlanMove, Principal, PromoteVolume,
+    Protect, ProtectionPlan, RemoveVolumes, RemovedVolume, StartVolumeTask, VolumeContent,
+    VolumeCopied, VolumeDownload, VolumePath, VolumePromoted, VolumeTask, VolumeView, Volumes,
+    VolumesRemoved,
 };
 use muster_logic::core::Core;
 use muster_logic::volumes::aside::SetAsideVolume;
@@ -23,7 +24,7 @@ use muster_logic::volumes::folder_of_volume;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
-use muster_model::{HostId, Liveness, LocalVolume, WallSeconds};
+use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
 use muster_views::protection::move_plan;
@@ -60,6 +61,21 @@ impl Volumes for Agent {
             self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(VolumesRemoved { volumes, silent })
+    }
+
+    async fn forget_data(
+        &self,
+        principal: &Principal,
+        request: ForgetData,
+    ) -> Result<DataForgotten, ApiError> {
+        let (cluster, call) = (self.cluster()?, calls::ForgetData(request.clone()));
+        let local = cluster.forget_data(&request);
+        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
+        if !request.dry_run {
+            let what = format!("volume forget {}", request.names.join(" "));
+            self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
+        }
+        Ok(DataForgotten { data: all.into_iter().flat_map(|(_, data)| data).collect(), silent })
     }
 
     async fn plan_move(&self, request: PlanMove) -> Result<Option<MovePlan>, ApiError> {
@@ -188,7 +204,8 @@ impl Agent {
         cluster.update_folders().await;
         let folders = self.storage.folders().all();
         let volumes = self.storage.local_volumes(true).await;
-        let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
+        let mut volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
+        let missing = self.add_missing(&mut volumes).await;
         let now = cluster.core.now().wall;
         let owned = volumes.iter().filter_map(|it| Some((it.name.clone(), it.app.clone()?)));
         let owned: Vec<_> = owned.collect();
@@ -218,10 +235,32 @@ impl Agent {
                 .and_then(|name| copies.get(name).cloned());
             let copy = copy.or(part.map(|_| "incomplete standby copy".to_owned()));
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
+            let about = missing.get(&volume.name).cloned().or(about);
             let folder = stand_ins.get(&volume.name).cloned();
             VolumeView { volume, apps, used_on, spare, about, folder }
         };
         Ok(volumes.into_iter().map(view).collect())
+    }
+
+    /// Adds the data that this host cannot find to a listing. Returns why each is missing.
+    async fn add_missing(&self, volumes: &mut Vec<LocalVolume>) -> BTreeMap<String, String> {
+        let mut missing = self.storage.missing();
+        let owned = self.storage.owned_volumes().await.into_iter().flatten();
+        let owners: BTreeMap<String, String> = owned.map(|one| (one.name, one.app)).collect();
+        let is_listed = |name: &String| volumes.iter().any(|volume| volume.name == *name);
+        for name in owners.keys().filter(|name| !is_listed(name)) {
+            let absence = self.storage.absence(name).await.ok().flatten();
+            missing.extend(absence.map(|absence| (name.clone(), absence.to_string())));
+        }
+        let unlisted = missing.keys().filter(|name| !is_listed(name)).map(|name| LocalVolume {
+            name: name.clone(),
+            driver: "local".to_owned(),
+            app: owners.get(name).map(|app| app.as_str().into()),
+            ..LocalVolume::default()
+        });
+        let unlisted: Vec<LocalVolume> = unlisted.collect();
+        volumes.extend(unlisted);
+        missing
     }
 
     pub(crate) async fn remove_local_volumes(
@@ -236,7 +275,8 @@ impl Agent {
         let mut removed = Vec::new();
         let uses = cluster.core.query(|core| local_uses(&core.view())).await?;
         for view in self.local_volumes(cluster).await? {
-            let is_folder = self.storage.folders().is_original(&view.volume.name);
+            let is_folder = self.storage.folders().is_original(&view.volume.name)
+                || is_path_name(&view.volume.name) && view.volume.app.is_none();
             let mut kept = view
                 .needed()
                 .or(is_folder.then(|| "muster does not delete mounted folders".to_owned()));

@@ -63,6 +63,7 @@ impl Cluster {
                 );
             }
             guards.push(self.mover.try_lock(clone)?);
+            storage.verify(original).await?;
             if storage.volume(original).await?.is_some() {
                 let from = plain_folder(storage, original).await;
                 let from = from.map_err(|reason| format!("volume `{original}`: {reason}"))?;

@@ -52,7 +52,8 @@ impl Cluster {
             blocked.extend(reason.map(|reason| (path.clone(), reason)));
         }
         for path in &work.idle {
-            if !storage.on_folder(path, Folders::has).await.unwrap_or(false) {
+            let exists = storage.on_folder(path, Folders::has).await.unwrap_or(false);
+            if !exists || storage.absence(path).await.is_ok_and(|absence| absence.is_some()) {
                 blocked.entry(path.clone()).or_insert_with(|| DISAPPEARED.to_owned());
             }
         }
@@ -83,6 +84,10 @@ impl Cluster {
         let name = path.to_owned();
         let moved = self.core.query(move |core| work(&core.view()).moved.remove(&name)).await;
         let Ok(Some((host, takeover))) = moved else { return Ok(()) };
+        // The old data is set aside once its disk is back.
+        if storage.absence(path).await?.is_some_and(|absence| absence.lacks_disk()) {
+            return Ok(());
+        }
         let is_ours = storage.folders().is_original(path);
         if is_ours {
             await_release(storage, path, Duration::ZERO).await?;
@@ -117,7 +122,8 @@ impl Cluster {
         };
         let Ok(Some(may_be_last)) = self.core.query(query).await else { return Ok(()) };
         let Ok(_guard) = self.mover.try_lock(copy) else { return Ok(()) };
-        if self.storage.volume(&volume).await?.is_some() {
+        let lacks_disk = self.storage.on_folder(&folder.name, Folders::missing_disk).await?;
+        if lacks_disk.is_some() || self.storage.volume(&volume).await?.is_some() {
             return Ok(());
         }
         if may_be_last {

@@ -227,10 +227,16 @@ impl Agent {
             let permit = Arc::clone(&self.inspect_permits).acquire_owned().await;
             let inspect = move || {
                 let copies = inspect_disk(paths, found);
-                drop(permit);
-                copies
+                (copies, permit)
             };
-            tokio::task::spawn_blocking(inspect).await
+            let (mut copies, _permit) = tokio::task::spawn_blocking(inspect).await?;
+            // Missing data must not pass for new, or another host would start over.
+            for name in names.iter().filter(|name| self.storage.id_of(name).is_some()) {
+                if self.storage.absence(name).await.is_ok_and(|absence| absence.is_some()) {
+                    copies.insert(name.clone(), DataCopy::default());
+                }
+            }
+            Ok::<_, tokio::task::JoinError>(copies)
         };
         match tokio::time::timeout(RPC_TIMEOUT, inspection).await {
             Ok(Ok(copies)) => Ok(copies),

@@ -11,6 +11,7 @@ use muster_sync::Pass;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::COPY_TIMEOUT;
+use super::missing::check_disk;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -158,6 +159,7 @@ impl Cluster {
     ) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let _guards = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
+        check_disk(storage, original).await?;
         let current = find(storage, original).await?;
         if current.driver != "local" || !current.options.is_empty() {
             return Err(format!("volume `{original}` has a driver or driver options").into());
@@ -191,7 +193,10 @@ impl Cluster {
                 renameat_with(CWD, &spare, CWD, &current, RenameFlags::EXCHANGE)?;
                 sync_parents([&spare, &current])
             };
-            blocking(exchange).await.map_err(|error| format!("cannot exchange folders: {error}"))
+            blocking(exchange)
+                .await
+                .map_err(|error| format!("cannot exchange folders: {error}"))?;
+            storage.adopt(volume).await.map_err(|error| error.sentence())
         };
         let frozen = BTreeMap::from([(volume.to_owned(), Freeze::Everyone)]);
         self.while_frozen(frozen, swap).await.map_err(Failure::from)

@@ -118,6 +118,7 @@ fn send(
 /// Returns the folder of a volume, after handing it over if it moves to a host.
 async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<PathBuf, String> {
     let storage = &cluster.storage;
+    storage.verify(name).await?;
     let volume = storage.volume(name).await.map_err(|error| error.sentence())?;
     let volume = volume.filter(|volume| volume.folder.is_absolute());
     let volume = volume.ok_or_else(|| "the host has no such volume".to_owned())?;
@@ -151,6 +152,7 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
     }
     // A restore must not swap the content in the middle of a handover.
     let _guard = cluster.mover.lock(name, STOP_TIMEOUT).await.map_err(|failure| failure.reason)?;
+    storage.verify(name).await?;
     let (volume, host) = (name.to_owned(), to.clone());
     let other = move |core: &Core| {
         let view = core.view();

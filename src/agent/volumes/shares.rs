@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
+use super::missing;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::ApiError;
 use muster_logic::core::Core;
@@ -13,7 +14,7 @@ use muster_logic::volumes::folders;
 use muster_logic::volumes::shares::{running_writer, writers_on};
 use muster_model::{AppName, Generation, HostId, ReplicaId, SealedRevision};
 use muster_storage::Storage;
-use muster_storage::folders::{exists, remove_marker};
+use muster_storage::folders::remove_marker;
 use muster_storage::mounts::{MOUNT_TABLE, share};
 
 /// Time limit for an automounter. The next attempt finds a share that took longer.
@@ -26,7 +27,6 @@ pub(crate) async fn check_start(
     replica: &ReplicaId,
     generation: Generation,
 ) -> Result<(), Failure> {
-    check_folders(core, storage, replica.clone()).await?;
     remove_markers(core, storage, replica.app.clone()).await?;
     let replica = replica.clone();
     let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
@@ -45,25 +45,6 @@ pub(crate) async fn check_start(
     Ok(())
 }
 
-/// If a disk has failed or is not mounted, Docker would create an empty folder, which then replaces the standby copy.
-async fn check_folders(
-    core: &CoreHandle,
-    storage: &Storage,
-    replica: ReplicaId,
-) -> Result<(), Failure> {
-    let paths = core.query(move |core| folders::with_copies(core.state(), &replica)).await;
-    for path in paths.map_err(|error| Failure::from(error.message))? {
-        if storage.folders().is_original(&path)
-            && !storage.on_folder(&path, |_, path| exists(path)).await?
-        {
-            return Err(Failure::waiting(format!(
-                "`{path}` has disappeared; mount its disk, or create it to start without its data"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// Removes stale moved-to links, which keep Docker from recreating a folder after its host was removed.
 async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> Result<(), Failure> {
     let query = move |core: &Core| {
@@ -76,7 +57,7 @@ async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> R
     Ok(())
 }
 
-/// Like [`check_start`], for an existing container.
+/// Like [`check_start`] and [`missing::check_start`], for an existing container.
 pub(crate) async fn check_restart(
     core: &CoreHandle,
     storage: &Storage,
@@ -88,7 +69,11 @@ pub(crate) async fn check_restart(
         Some((found.replica.clone(), found.generation))
     };
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {
-        Some((replica, generation)) => check_start(core, storage, &replica, generation).await,
+        Some((replica, generation)) => {
+            check_start(core, storage, &replica, generation).await?;
+            let needs = missing::needs_of(core, &replica, generation).await?;
+            missing::check_start(core, storage, &needs).await
+        }
         None => Err(Failure::from("its container no longer exists".to_owned())),
     }
 }

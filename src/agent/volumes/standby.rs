@@ -1,9 +1,11 @@
 //! Standby copies of volumes (`x-standby`). [`muster_logic::volumes::standby`] decides where they are and when one
 //! takes over.
 //!
-//! `task` schedules the work on this host's copies, `update` brings one up to date, `quiesce` pauses services while
-//! another host copies their volumes, `takeover` turns a copy into the actual volume, and `promotion` does this for users.
+//! `task` schedules the work on this host's copies, `update` brings one up to date, `preserve` sets it aside if that
+//! would empty it, `quiesce` pauses services while another host copies their volumes, `takeover` turns a copy into the
+//! actual volume, and `promotion` does this for users.
 
+mod preserve;
 mod promotion;
 pub(crate) mod quiesce;
 pub(crate) mod takeover;

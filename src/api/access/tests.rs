@@ -97,6 +97,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/images/policy", WRITERS),
     ("/v1/volumes", ALL),
     ("/v1/volumes/remove", WRITERS),
+    ("/v1/volumes/forget", WRITERS),
     ("/v1/volumes/copy", WRITERS),
     ("/v1/volumes/plan-move", WRITERS),
     ("/v1/volumes/protect", WRITERS),

@@ -127,6 +127,9 @@ pub struct ReplicaView {
     /// Whether it needs action by a user.
     #[serde(default)]
     pub stuck: bool,
+    /// The volume or path that it waits for, because its host cannot find it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_data: Option<String>,
     /// Set once the replica is stopped or paused as requested. The phase of a stopped replica is `pending`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Held>,

@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 mod files;
+mod missing;
 mod protection;
 pub(crate) mod snapshots;
 mod tasks;
@@ -16,6 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::files::*;
+pub use self::missing::*;
 pub use self::protection::*;
 pub use self::tasks::*;
 use crate::client::CLUSTER_TIMEOUT;
@@ -37,6 +39,10 @@ endpoints! {
         /// Removes volumes that no app needs from all hosts.
         fn remove_volumes(principal: &Principal, request: RemoveVolumes) -> VolumesRemoved {
             POST "/v1/volumes/remove", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: remove_volumes;
+        }
+        /// Gives up data that hosts cannot find, so that its services start without it. Deletes nothing.
+        fn forget_data(principal: &Principal, request: ForgetData) -> DataForgotten, unsupported: "give up missing data" {
+            POST "/v1/volumes/forget", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Copies a volume to another host while containers are using it. To complete the move, submit a revision with
         /// the old host as [`Placement::data_from`](muster_model::Placement::data_from).
@@ -115,7 +121,7 @@ pub struct VolumeView {
     /// Whether it belongs to a replica that its service no longer has. The replica gets it back if it returns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spare: bool,
-    /// What it contains, if it is a standby copy or data that was set aside.
+    /// What it contains, if it is a standby copy or data that was set aside; or why it is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
     /// The folder in the Compose file that it stands in for, such as `./data`.

@@ -19,6 +19,7 @@ pub fn replica(service: &str, index: u32) -> ReplicaView {
         age_seconds: 0,
         reason: None,
         stuck: false,
+        missing_data: None,
         held: None,
         exit_code: None,
         began: None,

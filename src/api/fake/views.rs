@@ -288,6 +288,7 @@ fn replica_view(replica: ReplicaId, deployment: &Deployment, step: usize) -> Rep
         age_seconds: 60,
         reason,
         stuck: false,
+        missing_data: None,
         held: deployment.held.map(|hold| hold.state),
         exit_code,
         began: None,

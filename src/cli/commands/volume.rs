@@ -1,5 +1,6 @@
 //! `muster volume`.
 
+mod forget;
 pub(crate) mod mv;
 mod promote;
 mod protect;
@@ -53,6 +54,7 @@ enum VolumeCommand {
         #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
         yes: bool,
     },
+    Forget(forget::ForgetArgs),
     Mv(mv::MoveArgs),
     Promote(promote::PromoteArgs),
     Protect(protect::ProtectArgs),
@@ -73,6 +75,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
             let request = RemoveVolumes { unused: true, dry_run, ..RemoveVolumes::default() };
             remove(request, yes, context).await
         }
+        VolumeCommand::Forget(args) => forget::run(args, context).await,
         VolumeCommand::Mv(args) => mv::run(args, context).await,
         VolumeCommand::Promote(args) => promote::run(args, context).await,
         VolumeCommand::Protect(args) => protect::run(args, context).await,

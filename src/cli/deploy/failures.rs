@@ -55,11 +55,16 @@ pub(crate) fn stall_error(detail: &AppDetail) -> Option<CliError> {
             ErrorMessage { message: format!("replica `{name}` cannot run: {reason}"), hint: None }
         })
         .collect();
-    complaints.last_mut()?.hint = Some(
-        "check the hosts with `muster nodes`; the replicas start as soon as there is room or the \
-         host is back"
-            .to_owned(),
-    );
+    let hint = match detail.replicas.iter().any(|it| it.stuck && it.missing_data.is_none()) {
+        true => {
+            "check the hosts with `muster nodes`; the replicas start as soon as there is room or the \
+             host is back"
+        }
+        false => {
+            "the replicas start as soon as their data is back; `muster restore` gets it from a backup"
+        }
+    };
+    complaints.last_mut()?.hint = Some(hint.to_owned());
     Some(CliError { kind: Kind::Cluster, complaints, excerpt: None })
 }
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::errors::{CliError, if_found};
-use muster_api::client::{Client, ClientError};
-use muster_api::{CURRENT_SOURCE, ErrorKind, SourceView};
+use muster_api::CURRENT_SOURCE;
+use muster_api::client::Client;
 use muster_compose::has_project;
 use muster_model::{AppName, AppSource, Intent, PROJECT_FOLDER_LABEL, Revision};
 use muster_translate::Translation;
@@ -40,14 +40,15 @@ impl Owner {
             let directory = labels.find_map(|labels| labels.get(PROJECT_FOLDER_LABEL).cloned());
             return Ok(directory.map(|directory| Self { directory, home: None, changed }));
         }
-        match client.source(app, CURRENT_SOURCE).await {
-            Ok(SourceView { source: AppSource { directory, home, folders, .. }, .. }) => {
-                Ok((!folders.is_empty()).then_some(Self { directory, home, changed }))
-            }
-            // It comes from Git, or from a version that kept no source.
-            Err(ClientError::Refused(error)) if error.kind != ErrorKind::Cluster => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let source = match client.source(app, CURRENT_SOURCE).await {
+            // Whoever may not read it may not change the app either.
+            Err(error) if error.is_forbidden() => None,
+            // An app from Git, or from a version that kept no source, has none.
+            response => if_found(response)?.map(|view| view.source),
+        };
+        Ok(source.and_then(|AppSource { directory, home, folders, .. }| {
+            (!folders.is_empty()).then_some(Self { directory, home, changed })
+        }))
     }
 
     /// Returns true if the project still exists on this machine, at a path other than `here`.

@@ -120,6 +120,10 @@ impl Core {
         self.withdraw_requests(out);
         self.withdraw_obsolete_pieces(out);
         self.reconcile(now, out);
+        self.report_overdue_copies(now, out);
+        if let Some(at) = self.missing.next_deadline(now.moment) {
+            self.replan_at(at);
+        }
     }
 
     /// Schedules the next decision for this time at the latest.
@@ -263,7 +267,8 @@ impl Core {
         let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
-        // After that, because it also applies to replicas that are not fenced.
+        // After that, because these also apply to replicas that are not fenced.
+        let given_up = self.missing.apply(now.moment, &view, machine.seen(), &mut desired);
         hold_for_snapshots(&mut desired, &view);
         let snapshots = reports(&view, machine);
         let mut spared = None;
@@ -308,7 +313,7 @@ impl Core {
         if !removed {
             self.write_statuses(statuses, out);
             self.update_standbys(out, |report| {
-                (report.voters, report.writers) = (voters, writers);
+                (report.voters, report.writers, report.given_up) = (voters, writers, given_up);
                 (report.fenced, report.witness, report.snapshots) = (fenced, witness, snapshots);
                 if let Some(spared) = spared {
                     report.spared = spared;

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::view::ClusterView;
-use muster_model::{ContainerState, MountSource, is_within};
+use crate::volumes::missing::mounts;
+use muster_model::{ContainerState, is_within};
 
 /// Which containers have to stay away from a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +32,6 @@ pub(super) fn freeze(
     if frozen.is_empty() {
         return;
     }
-    let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
     for item in desired {
         let replica = &item.assignment.replica;
         let revision = view.state.revision(&replica.app, &item.assignment.revision);
@@ -39,27 +39,12 @@ pub(super) fn freeze(
         let runs = seen.containers.iter().any(|container| {
             container.replica == *replica && container.state == ContainerState::Running
         });
-        let values = revision.volume_values(replica, &item.deployment, local_host);
         let applies = |freeze: &Freeze, writes: bool| match freeze {
             Freeze::Writers => writes,
             Freeze::Everyone => true,
             Freeze::Starts => writes && !runs,
         };
-        let mounted = item.deployment.mounts().filter_map(|mount| {
-            let name = match &mount.source {
-                MountSource::Volume { name, .. } => {
-                    revision.volumes.get(name).map(|spec| spec.name.clone())
-                }
-                MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
-                    None
-                }
-            };
-            let name = revision.mounted_path(&mount.source).or(name)?;
-            Some((
-                values.as_ref().map(|values| values.fill(&name).into_owned()).unwrap_or(name),
-                !mount.read_only,
-            ))
-        });
+        let mounted = mounts(view, item.assignment, (revision, &item.deployment)).into_iter();
         let anonymous = seen
             .own_volumes
             .iter()

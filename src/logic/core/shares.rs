@@ -126,12 +126,13 @@ impl Core {
         Ok(paths.filter(|path| known.contains(path)).collect())
     }
 
-    /// Reports silent hosts whose single writers have stopped. This is a record, because an agent that starts later
+    /// Reports silent hosts that have stopped what they fence. This is a record, because an agent that starts later
     /// cannot measure the silence any more.
     pub(super) fn report_lost_hosts(&mut self, now: Moment, out: &mut Vec<Effect>) {
         let known = self.state.standbys_of(&self.me).map(|own| &own.lost);
         let silent = self.state.standbys().filter(|(host, report)| {
-            !report.writers.is_empty() && self.membership.liveness(host) == Liveness::Dead
+            !(report.writers.is_empty() && report.voters.is_empty())
+                && self.membership.liveness(host) == Liveness::Dead
         });
         let (mut lost, mut again) = (BTreeMap::new(), None);
         let mut view = None;

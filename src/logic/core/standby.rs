@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Core, Effect};
+use super::{Core, Effect, Now};
 use crate::volumes::handover::taken_over_by;
+use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
     AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,
@@ -19,6 +20,8 @@ const PROMOTION_TTL: Duration = Duration::from_secs(10);
 pub enum StandbyEvent {
     /// It has updated a copy with this name.
     Copied(String, StandbyCopy),
+    /// The updates of a copy keep failing for this reason, or no longer do.
+    Stalled(String, Option<String>),
     /// It has removed a copy.
     Removed(String),
     /// Volumes continue from its copy, or were put aside, by the takeover with this number.
@@ -67,6 +70,8 @@ impl Core {
         match event {
             StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
             StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
+            StandbyEvent::Stalled(name, Some(reason)) => _ = report.stalled.insert(name, reason),
+            StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),
             StandbyEvent::Snapshot(app, done) => _ = report.snapshots.insert(app, done),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
             StandbyEvent::TookOver(volumes, number) => {
@@ -111,6 +116,25 @@ impl Core {
         update(&mut report);
         if report != *known {
             self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        }
+    }
+
+    /// Reports which copies of this host's volumes are too old to take over by themselves.
+    pub(super) fn report_overdue_copies(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let is_copied = self
+            .state
+            .standbys()
+            .any(|(_, report)| report.copies.values().any(|copy| copy.from == self.me));
+        let has_reported =
+            self.state.standbys_of(&self.me).is_some_and(|own| !own.overdue.is_empty());
+        if self.state.is_removed(&self.me) || !is_copied && !has_reported {
+            return;
+        }
+        let uptime = now.moment.since(self.fence.started);
+        let (overdue, wait) = overdue_report(&self.view(), now.wall, uptime);
+        self.update_standbys(out, |report| report.overdue = overdue);
+        if let Some(wait) = wait {
+            self.replan_at(now.moment + wait);
         }
     }
 

@@ -55,7 +55,9 @@ pub(super) fn review(
     }
     let former = view.state.revision(&plan.app, &probation.from.revision);
     let former = former.and_then(|former| former.deployments.get(service));
-    let is_risky = former.is_some_and(|former| may_have_migrated(former, deployment));
+    let has_anonymous_volumes = crashed.values().any(|status| status.own_data);
+    let is_risky =
+        former.is_some_and(|former| may_have_migrated(former, deployment, has_anonymous_volumes));
     let caution = if is_risky { ", and the old image may not understand its data" } else { "" };
     if is_risky {
         policy.failure_action = FailureAction::Pause;
@@ -87,10 +89,10 @@ fn crashing<'a>(
 }
 
 /// Returns true if a new image has had write access to the data, and may have migrated it.
-fn may_have_migrated(old: &Deployment, new: &Deployment) -> bool {
+fn may_have_migrated(old: &Deployment, new: &Deployment, has_anonymous_volumes: bool) -> bool {
     let [was, is] = [old, new].map(|it| (&it.container.image, it.container.image_pin()));
     let has_data = new.has_binds() || !new.volumes().is_empty();
-    was != is && has_data && new.mounts().any(|mount| !mount.read_only)
+    was != is && (has_anonymous_volumes || has_data && new.mounts().any(|mount| !mount.read_only))
 }
 
 #[cfg(test)]
@@ -149,6 +151,15 @@ mod tests {
         "old".clone_into(&mut web.container.image);
         web.container.environment.insert("DATABASE".to_owned(), "typo".to_owned());
         assert_eq!(stage(updated(&web, |_| {}), exits(2, 1)), Some(Stage::RolledBack));
+    }
+
+    #[test]
+    fn anonymous_volume_counts_as_data_that_may_have_been_migrated() {
+        let report = |status: &mut ReplicaStatus| {
+            exits(2, 1)(status);
+            status.own_data = true;
+        };
+        assert_eq!(stage(updated(&deployment("b", 1), |_| {}), report), Some(Stage::Paused));
     }
 
     #[test]

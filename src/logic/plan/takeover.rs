@@ -1,5 +1,5 @@
-//! Lets services continue from standby copies of their volumes when the host of these has failed: on request, or by
-//! itself if more than half of the members are sure of the failure.
+//! Lets services continue from standby copies of their volumes when the host of these has failed or cannot find them: on
+//! request, or by itself if that host has given them up or more than half of the members are sure of its failure.
 //!
 //! Of two plans that were made during a partition, the one with the last takeover of a volume knows where it is.
 
@@ -12,10 +12,11 @@ use crate::volumes::handover::{
     outdated,
 };
 use crate::volumes::may_mount;
+use crate::volumes::missing::{has_given_up, lacks};
 use crate::volumes::moves::ordered;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
-use crate::volumes::standby::{Group, groups, successor};
+use crate::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
@@ -43,10 +44,11 @@ impl<'a> Planner<'a> {
     /// Moves volumes of failed hosts to their copies.
     pub(super) fn take_over(&mut self) {
         for group in groups(self.revision) {
-            let Some(from) = group.host(&self.pins).cloned() else { continue };
+            let Some(from) = group.source(self.view, &self.pins) else { continue };
             // A prediction has no handovers to follow, so the app that is planned first decides.
             let follows = !group.plans_takeover(self.view) && self.view.outage.is_none();
-            if follows || self.view.liveness(&from) != Liveness::Dead {
+            let is_dead = self.view.liveness(&from) == Liveness::Dead;
+            if follows || !is_dead && !lacks(self.view, &from, &group) {
                 continue;
             }
             let mut known =
@@ -63,13 +65,16 @@ impl<'a> Planner<'a> {
             let promoted = self.view.promoted;
             let requested = group.volumes.keys().find_map(|volume| promoted?.get(volume));
             let requested = requested.map(|(host, _)| host);
-            if requested.is_none() && !(fails_over(self.view, &group, &from) && self.is_lost(&from))
-            {
-                continue;
-            }
             let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
-            let subject = (&**self.revision, &group);
-            if let Some((host, copy)) = successor(self.view, subject, (&from, number), requested) {
+            let (subject, source) = ((&**self.revision, &group), (&from, number));
+            let found = match requested {
+                Some(host) => successor(self.view, subject, source, Some(host)),
+                None if self.may_fail_over(&group, &from) => {
+                    automatic_successor(self.view, subject, source)
+                }
+                None => None,
+            };
+            if let Some((host, copy)) = found {
                 let takeover = Takeover {
                     number: number + 1,
                     host: host.clone(),
@@ -110,10 +115,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns true if a host has been silent for so long that its services no longer write, and this side of a
-    /// possible partition may decide.
-    fn is_lost(&mut self, host: &HostId) -> bool {
-        let Some(left) = time_until_fenced(self.view, host) else { return false };
+    /// Returns true if the services of a group no longer write on a host: it says so, or it has been silent for long
+    /// enough and this side of a possible partition may decide.
+    fn may_fail_over(&mut self, group: &Group, host: &HostId) -> bool {
+        if self.view.liveness(host) == Liveness::Alive {
+            return group.rules.auto && has_given_up(self.view, host, group);
+        }
+        let left = time_until_fenced(self.view, host);
+        let Some(left) = left.filter(|_| fails_over(self.view, group, host)) else { return false };
         if !left.is_zero() {
             self.replan_after(left);
         }

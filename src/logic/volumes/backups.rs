@@ -4,6 +4,7 @@
 
 pub mod images;
 mod per_replica;
+mod places;
 pub mod restore;
 pub mod rounds;
 pub mod together;
@@ -12,7 +13,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::per_replica::replica_volumes;
-use super::folders;
+use super::folders::{self, DISAPPEARED, ON_FILE_SERVER, SPECIAL_FILE};
 use super::handover::is_in_transit;
 use super::protection::is_host_path;
 use crate::plan::targets::spec_of;
@@ -30,6 +31,8 @@ pub struct Work {
     pub groups: Vec<Group>,
     /// What is not backed up, with the reason.
     pub left_out: BTreeSet<NotBackedUp>,
+    /// Data that should be backed up and cannot be, with the reason. It counts as a failure.
+    pub refused: Vec<(Source, String)>,
 }
 
 /// Volumes that are backed up together, because a service that is stopped or runs commands uses all of them.
@@ -274,7 +277,10 @@ impl Finder {
 
     /// Returns the entry of a volume, or `None` if it cannot be backed up.
     fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut VolumeUse> {
-        if let Some(reason) = self.blocked.get(&spec.name) {
+        let has_no_local_data = |reason: &&String| {
+            [DISAPPEARED, ON_FILE_SERVER, SPECIAL_FILE].contains(&reason.as_str())
+        };
+        if let Some(reason) = self.blocked.get(&spec.name).filter(has_no_local_data) {
             self.exclude(app, format!("`{}`", spec.name), &format!("it {reason}"));
             return None;
         }
@@ -299,6 +305,16 @@ impl Finder {
         let is_asked = |app: &AppName| apps.is_empty() || apps.contains(app);
         self.excluded.retain(|up| is_asked(&up.app));
         self.volumes.retain(|_, found| !found.rules.skip && found.apps.iter().any(is_asked));
+        let refused = self.blocked.iter().filter_map(|(name, reason)| {
+            let apps = self.volumes.remove(name)?.apps;
+            let remedy =
+                "mount a plain folder, or leave it out with `muster volume protect --exclude`";
+            Some((
+                Source { name: name.clone(), apps, ..Source::default() },
+                format!("it {reason}; {remedy}"),
+            ))
+        });
+        let refused = refused.collect();
         self.groups.extend(std::mem::take(&mut self.per_replica).into_values());
         let groups = connected_groups(self.volumes.keys(), &self.groups).into_iter();
         let groups = groups.map(|names| {
@@ -328,7 +344,7 @@ impl Finder {
             let first = group.members.first().map(|id| (id.app.clone(), id.service.clone()));
             (first.is_none(), first)
         });
-        Work { groups, left_out: self.excluded }
+        Work { groups, left_out: self.excluded, refused }
     }
 }
 

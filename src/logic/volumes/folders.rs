@@ -7,12 +7,16 @@ use super::{down_apps, last_run, planned_revision, running};
 use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{
-    AnonymousVolume, AppName, HostId, Intent, Liveness, Plan, ReplicaId, Replicas, Revision,
-    Takeover, is_path_name,
+    AnonymousVolume, AppName, Deployment, HostId, Intent, Liveness, Plan, ReplicaId, Replicas,
+    Revision, Takeover, is_path_name,
 };
 
 /// Why a path is blocked if it was deleted while its apps were down.
 pub const DISAPPEARED: &str = "has disappeared";
+/// Why a path is blocked if a file server has its data.
+pub const ON_FILE_SERVER: &str = "is on a file server";
+/// Why a path is blocked if it has no data.
+pub const SPECIAL_FILE: &str = "is a socket or a device";
 
 /// What this host has to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -95,6 +99,7 @@ pub fn mounted(revision: &Revision) -> BTreeSet<&String> {
 }
 
 /// Returns the folders of a replica of which a host has a standby copy. A one-off container may mount any of its app.
+#[deprecated(note = "all data is checked before a start; use `missing::needs`")]
 pub fn with_copies(state: &State, replica: &ReplicaId) -> Vec<String> {
     let Some(revision) = state.winner(&replica.app).filter(|winner| winner.manages_data()) else {
         return Vec::new();
@@ -107,6 +112,11 @@ pub fn with_copies(state: &State, replica: &ReplicaId) -> Vec<String> {
         .filter(|path| own.as_ref().is_none_or(|own| own.iter().any(|data| data.name == **path)));
     let copies = || state.standbys().flat_map(|(_, report)| report.copies.values());
     paths.filter(|path| copies().any(|copy| copy.volumes.contains(*path))).cloned().collect()
+}
+
+/// Returns true if the anonymous volumes of a service count as its data.
+pub fn has_single_replica(deployment: &Deployment) -> bool {
+    matches!(deployment.replicas, Replicas::Count(0 | 1)) && deployment.autoscale.is_none()
 }
 
 /// Returns the managed folders of an app that belong on this host.
@@ -131,9 +141,7 @@ pub fn anonymous_volumes<'a>(
     let own =
         all.filter(|(_, (volume, _))| volume.app == revision.app && winner.intent == Intent::Run);
     let current = own.filter(|(name, (volume, host))| {
-        let is_single = revision.deployments.get(&volume.service).is_some_and(|deployment| {
-            matches!(deployment.replicas, Replicas::Count(0 | 1)) && deployment.autoscale.is_none()
-        });
+        let is_single = revision.deployments.get(&volume.service).is_some_and(has_single_replica);
         let runs_there = view.liveness(host) != Liveness::Dead
             && plan.of_service(&volume.service).iter().map(|one| &one.host).eq([*host]);
         is_single && moved_to(view, name, host).is_none() && (runs_there || is_managed(view, name))

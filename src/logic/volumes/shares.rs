@@ -114,13 +114,22 @@ pub fn has_stopped(view: &ClusterView<'_>, host: &HostId, replica: &ReplicaId) -
     if view.state.is_removed(host) {
         return true;
     }
-    let last = view.state.last_version(host);
-    let mut verdicts = view.state.standbys().filter_map(|(_, report)| report.lost.get(host));
     view.liveness(host) == Liveness::Dead
         && is_fenced(view, host, replica)
-        && (verdicts.any(|version| *version >= last)
+        && (reporters_of_loss(view, host).next().is_some()
             || view.assumed_outage(host).is_some()
                 && time_until_fenced(view, host) == Some(Duration::ZERO))
+}
+
+/// Returns the hosts that have seen the fencing time of a host pass since its last record.
+fn reporters_of_loss<'a>(
+    view: &ClusterView<'a>,
+    host: &HostId,
+) -> impl Iterator<Item = &'a HostId> {
+    let last = view.state.last_version(host);
+    let all = view.state.standbys();
+    all.filter(move |(_, report)| report.lost.get(host).is_some_and(|version| *version >= last))
+        .map(|(reporter, _)| reporter)
 }
 
 /// Returns a host other than `on` that has a container of a replica, or may be starting one.
@@ -168,7 +177,13 @@ pub fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Durati
     let mut present: Vec<_> = voters.iter().filter_map(|voter| view.present_for(voter)).collect();
     present.sort_unstable_by(|a, b| b.cmp(a));
     let present = *present.get(voters.len() / 2)?;
-    Some(takeover_delay(view, host).saturating_sub(view.lost_for(host)?.min(present)))
+    // An agent that has started during the outage has never heard from the host, but a live member may have.
+    let is_reported = || {
+        view.liveness(host) == Liveness::Dead
+            && reporters_of_loss(view, host).any(|other| view.liveness(other) == Liveness::Alive)
+    };
+    let silence = view.lost_for(host).or_else(|| is_reported().then_some(Duration::MAX))?;
+    Some(takeover_delay(view, host).saturating_sub(silence.min(present)))
 }
 
 /// Returns the time until the witness lets the peer of a silent host take over, or `None` if it cannot.

@@ -1,22 +1,24 @@
 //! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
 //! can take over. The planner decides when, and [`work`] says what this host has to do.
 
+mod freshness;
+mod keepers;
 pub mod work;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use self::freshness::{automatic_successor, overdue_report};
+pub use self::keepers::{is_first_keeper, keepers};
 use super::backups::skip_reason;
 pub use crate::deprecated::standby::*;
-use crate::membership::coordinator::weight;
 use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Deployment, HostId, Liveness, MountSource, Replicas, Revision,
-    SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, WallSeconds,
-    is_path_name, is_within, stable_hash,
+    SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name,
+    is_within, stable_hash,
 };
 
 /// Longest silence of a host before a copy takes over by itself. Its services stop writing earlier.
@@ -28,8 +30,6 @@ pub const SUFFIX: &str = ".standby";
 pub const MEMBERS_MIN: usize = 3;
 /// Most members of such a cluster. In a larger one, a host probes each of the others too rarely.
 pub const MEMBERS_MAX: usize = 100;
-/// Seconds for which the copy of a dead host still counts, because the host may only restart.
-const RESTART_GRACE_SECS: u64 = 900;
 
 /// Volumes that are copied together, because services use all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,6 +108,11 @@ impl Group {
         self.volumes.keys().next().map_or("", String::as_str)
     }
 
+    /// Returns true for one of its volumes, and for a path in one of its folders.
+    pub fn contains(&self, name: &str) -> bool {
+        self.volumes.keys().any(|volume| is_within(name, volume))
+    }
+
     /// Returns the host with the volumes in a plan, if one has all of them.
     pub fn host<'p>(&self, pins: &'p BTreeMap<String, HostId>) -> Option<&'p HostId> {
         let hosts: Option<BTreeSet<&HostId>> =
@@ -126,6 +131,31 @@ impl Group {
     pub fn copy_on<'a>(&self, view: &ClusterView<'a>, host: &HostId) -> Option<&'a StandbyCopy> {
         let copy = view.state.standbys_of(host)?.copies.get(&self.copy_name())?;
         copy.volumes.iter().eq(self.volumes.keys()).then_some(copy)
+    }
+
+    /// Returns why the updates of a host's copy keep failing.
+    pub fn stall_on<'a>(&self, view: &ClusterView<'a>, host: &HostId) -> Option<&'a String> {
+        view.state.standbys_of(host)?.stalled.get(&self.copy_name())
+    }
+
+    /// Returns the host that the volumes are to be taken over from: the one in the plan, or the source of a move that
+    /// has died before any of them arrived. The destination has to be alive to say so.
+    pub fn source(
+        &self,
+        view: &ClusterView<'_>,
+        pins: &BTreeMap<String, HostId>,
+    ) -> Option<HostId> {
+        let pinned = self.host(pins)?;
+        let is_due = view.liveness(pinned) == Liveness::Alive
+            && !self.volumes.keys().any(|name| view.has_volume(pinned, name));
+        let moves = if is_due { super::moves::in_progress(view) } else { Vec::new() };
+        let interrupted = moves.into_iter().find(|one| {
+            self.volumes.contains_key(&one.spec.name)
+                && one.to == *pinned
+                && view.liveness(&one.from) == Liveness::Dead
+                && !view.state.is_removed(&one.from)
+        });
+        Some(interrupted.map_or_else(|| pinned.clone(), |one| one.from))
     }
 
     /// Returns true if the volumes can continue from a copy. It may date from when they were copied with more data,
@@ -178,6 +208,21 @@ impl Group {
 /// Returns the volumes of a revision that other hosts copy.
 pub fn groups(revision: &SealedRevision) -> Vec<Group> {
     all_groups(revision).into_iter().filter_map(Result::ok).collect()
+}
+
+/// Returns the groups that running apps have on this host, each with its revision.
+pub fn local_groups<'a>(
+    view: &ClusterView<'a>,
+) -> impl Iterator<Item = (&'a SealedRevision, Group)> {
+    let (me, state) = (view.me, view.state);
+    let plans = view.plans.values().filter(move |plan| plan.pins.values().any(|host| host == me));
+    plans.filter_map(move |plan| Some((*plan, state.winner(&plan.app)?))).flat_map(
+        move |(plan, revision)| {
+            let all = groups(revision).into_iter();
+            all.filter(move |group| group.host(&plan.pins) == Some(me))
+                .map(move |group| (revision, group))
+        },
+    )
 }
 
 /// Returns why volumes of a revision cannot have copies, although the file asks for them.
@@ -251,7 +296,7 @@ pub(super) fn strictest(one: StandbyRules, other: StandbyRules) -> StandbyRules 
 
 /// Returns true if a deployment can write to the volumes of a group.
 pub fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bool {
-    let has_path = |path: String| group.volumes.keys().any(|name| is_within(&path, name));
+    let has_path = |path: String| group.contains(&path);
     deployment.placement.linked.iter().any(|name| group.volumes.contains_key(name))
         || deployment.mounts().filter(|mount| !mount.read_only).any(|mount| match &mount.source {
             source if revision.mounted_path(source).is_some_and(has_path) => true,
@@ -282,31 +327,6 @@ pub fn written_groups(
     };
     let all = planned.into_iter().chain([own]).flat_map(groups);
     all.filter(|group| writes(own, deployment, group) || is_linked(group)).collect()
-}
-
-/// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous
-/// order.
-pub fn keepers<'a>(
-    view: &ClusterView<'a>,
-    (revision, group): (&Revision, &Group),
-    from: &HostId,
-    now: WallSeconds,
-) -> Vec<&'a HostId> {
-    let hosts = view.hosts.iter().filter(|(host, _)| **host != from);
-    let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
-    let ranked = hosts.filter_map(|(host, found)| {
-        let copy = group.copy_on(view, host);
-        let may_return =
-            copy.is_some_and(|copy| now.0 < copy.at.0.saturating_add(RESTART_GRACE_SECS));
-        let is_there = found.liveness != Liveness::Dead || may_return;
-        let has_room = copy.is_some() || !found.facts.disk_full;
-        let weight = Reverse(weight(group.name(), host));
-        is_there.then_some((copy.is_none(), !has_room, weight, *host))
-    });
-    let mut ranked: Vec<_> = ranked.collect();
-    ranked.sort_unstable();
-    let count = usize::try_from(group.rules.copies).unwrap_or(usize::MAX);
-    ranked.into_iter().take(count).map(|(_, _, _, host)| host).collect()
 }
 
 /// Returns the newest copy from which the volumes can continue, optionally only on one host. `from` had the volumes,

@@ -166,6 +166,10 @@ pub struct HostFacts {
     /// Managed paths that it can neither send nor receive, each with a reason such as `is a mount point`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_paths: BTreeMap<String, String>,
+    /// Volumes and paths that its replicas need and its disks lack, each with a reason such as `has disappeared`. The
+    /// host still owns them, so `volumes` keeps listing them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_data: BTreeMap<String, String>,
     /// All references of the images on this host. Other hosts can fetch them from here.
     #[serde(default)]
     pub images: BTreeSet<String>,
@@ -233,6 +237,7 @@ impl HostFacts {
             takes_snapshots: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),
+            missing_data: BTreeMap::new(),
             ingress: true,
             middlewares: true,
             ingress_problems: Vec::new(),

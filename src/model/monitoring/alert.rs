@@ -35,9 +35,9 @@ impl Alert {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
-    /// A host is considered dead, or a floating address has no working holder.
+    /// A host is considered dead, an app has failed over, or a floating address has no working holder.
     HostDown,
-    /// A disk of a host is nearly full, or rejects writes.
+    /// A disk of a host is nearly full, rejects writes, or is missing data.
     DiskFull,
     /// A service has too few ready replicas, or a host is short of CPU or memory.
     ServiceUnhealthy,

@@ -24,6 +24,19 @@ impl Default for StandbyRules {
     }
 }
 
+impl StandbyRules {
+    /// Returns the seconds by which an update may be late: five intervals, but long enough for a retry, and no more than
+    /// ten minutes.
+    pub fn tolerance(self) -> u64 {
+        self.every.saturating_mul(5).clamp(60, 600)
+    }
+
+    /// Returns the age in seconds above which a copy is overdue.
+    pub fn age_max(self) -> u64 {
+        self.every.saturating_add(self.tolerance())
+    }
+}
+
 /// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HostStandbys {
@@ -42,8 +55,8 @@ pub struct HostStandbys {
     /// same way.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub writers: BTreeSet<ReplicaId>,
-    /// Hosts that have been silent for so long that their `writers` have stopped, with the version of their last
-    /// record. A later record shows that the host has returned since.
+    /// Hosts that have been silent for so long that they have stopped what they fence, with the version of their
+    /// last record. A later record shows that the host has returned since.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<HostId, Version>,
     /// Volumes that `down -v` did not delete, each with the sequence of that revision. It never deletes them later.
@@ -61,6 +74,17 @@ pub struct HostStandbys {
     /// What it has done for the snapshots of each app.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<AppName, SnapshotReport>,
+    /// Volumes that a copy may take over although this host is alive: a part of them is missing, and their services
+    /// have stopped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub given_up: BTreeSet<String>,
+    /// For the first of each group of its volumes, the time up to which copies are overdue. Like the times of these
+    /// copies, it is by this host's clock.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub overdue: BTreeMap<String, WallSeconds>,
+    /// Its copies whose updates keep failing, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stalled: BTreeMap<String, String>,
 }
 
 /// A host's announcement that it may take over from its peer through a witness.
@@ -121,6 +145,20 @@ pub struct StandbyCopy {
     /// For how many milliseconds services were paused for it.
     #[serde(default)]
     pub paused_ms: u64,
+    /// Number of updates that have changed it. A lower one on the disk shows that the disk was rolled back.
+    #[serde(default)]
+    pub sequence: u64,
+    /// The id that each volume has on its host. Older hosts report none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ids: BTreeMap<String, u64>,
+}
+
+impl StandbyCopy {
+    /// Returns an empty copy of the volumes on a host, after `number` takeovers.
+    pub fn new(volumes: BTreeSet<String>, from: HostId, at: WallSeconds, number: u64) -> Self {
+        let ids = BTreeMap::new();
+        Self { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0, sequence: 0, ids }
+    }
 }
 
 /// A volume that continues from a standby copy on another host. Part of the plan.

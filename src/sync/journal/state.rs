@@ -1,6 +1,6 @@
 //! The file that describes the copies between two updates.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::files::{error_context, if_exists, open_root};
+use crate::mark::{Likeness, Mark};
 use crate::open_beneath::path_of;
 use crate::wire::RelativePath;
 
@@ -28,6 +29,9 @@ pub(super) struct State {
     /// The copies that have entries. Older versions do not record them.
     #[serde(default)]
     pub(super) filled: HashSet<RelativePath>,
+    /// The mark of each copy. Older versions do not record them.
+    #[serde(default)]
+    pub(super) marks: Vec<(RelativePath, Mark)>,
 }
 
 /// The state of copies after their last update.
@@ -36,17 +40,22 @@ pub struct Summary {
     /// The caller's description of the copies.
     pub note: String,
     filled: HashSet<PathBuf>,
+    marks: HashMap<PathBuf, Mark>,
 }
 
 impl Summary {
-    /// Returns false if the folder of a copy has been deleted or emptied since.
+    /// Returns false if the folder of a copy has been deleted, emptied, replaced or rolled back since.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
     pub fn is_present(&self, copy: &Path) -> io::Result<bool> {
-        let found = if_exists(has_entries(copy)).map_err(error_context("read", copy))?;
-        Ok(found.is_some_and(|has_entries| has_entries || !self.filled.contains(copy)))
+        let found = has_entries(copy).and_then(|has_entries| Ok((has_entries, Mark::read(copy)?)));
+        let found = if_exists(found).map_err(error_context("read", copy))?;
+        Ok(found.is_some_and(|(has_entries, mark)| {
+            (has_entries || !self.filled.contains(copy))
+                && self.marks.get(copy).is_none_or(|known| known.compare(&mark) == Likeness::Same)
+        }))
     }
 }
 
@@ -61,8 +70,10 @@ pub(super) fn has_entries(copy: &Path) -> io::Result<bool> {
 ///
 /// If it cannot be read.
 pub fn summary(root: &Path, at: &Path) -> io::Result<Option<Summary>> {
-    let Some(State { note, filled, .. }) = State::load(at)? else { return Ok(None) };
-    Ok(Some(Summary { note, filled: filled.iter().map(|copy| root.join(&copy.0)).collect() }))
+    let Some(State { note, filled, marks, .. }) = State::load(at)? else { return Ok(None) };
+    let filled = filled.iter().map(|copy| root.join(&copy.0)).collect();
+    let marks = marks.into_iter().map(|(copy, mark)| (root.join(copy.0), mark)).collect();
+    Ok(Some(Summary { note, filled, marks }))
 }
 
 /// Replaces the note about the copies. `None` declares them incomplete, and discards a journal that is not applied.

@@ -152,10 +152,8 @@ impl<R: Read, W: Write> Session<R, W> {
                 Some(Status::Unchanged(_) | Status::Changed(_)) => Listing::Changes,
                 Some(Status::Unknown(_) | Status::Unwatched(_)) | None => Listing::All,
             };
-            let touched = self.receive(journal, index, (Pass::Last, listing))?.touched;
-            let is_covered =
-                |path: &PathBuf| path.ancestors().skip(1).any(|above| touched.contains(above));
-            self.touched.push(touched.iter().filter(|path| !is_covered(path)).cloned().collect());
+            let findings = self.receive(journal, index, (Pass::Last, listing))?;
+            self.touched.push(findings.roots());
         }
         Ok(())
     }

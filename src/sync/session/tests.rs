@@ -31,6 +31,8 @@ struct Round {
     scanned: bool,
     paused: bool,
     captured: bool,
+    /// Whether the copy lost most of its files.
+    emptied: bool,
     /// Size of the last pass's listing in bytes.
     listed: u64,
 }
@@ -77,11 +79,12 @@ impl Fixture {
             session.check(Pass::Last)?;
             let captured = session.is_captured().then(after).is_some();
             session.last_pass(&mut journal)?;
+            let emptied = journal.empties(&self.to)?;
             journal.check_space()?;
             journal.commit("")?;
             let listed = fs::metadata(at.join("steps"))?.len();
             self.positions = session.finish(|| apply(&root, &at).map(drop))?;
-            Ok(Round { scanned, paused: true, captured, listed })
+            Ok(Round { scanned, paused: true, captured, emptied, listed })
         })
     }
 
@@ -288,4 +291,47 @@ proptest! {
             prop_assert_eq!(content(&bench.to), content(&from));
         }
     }
+}
+
+#[test]
+fn update_that_deletes_most_files_is_recognized() {
+    let cases = [
+        ("rm -r old", true),
+        ("rm old/1 old/2 top", true),
+        ("rm old/1 old/2", false),
+        ("mv old new", false),
+        ("rm -r old && touch a b", false),
+    ];
+    for (script, expected) in cases {
+        for is_watched in [true, false] {
+            let mut fixture = Fixture::new();
+            let run = |script: &str, folder: &Path| {
+                let status = Command::new("sh").args(["-c", script]).current_dir(folder).status();
+                assert!(status.unwrap().success());
+            };
+            run("mkdir old && touch old/1 old/2 old/3 top", &fixture.from);
+            assert!(!fixture.update().emptied);
+            run(script, &fixture.from);
+            if !is_watched {
+                fixture.positions = vec![Position::new(fixture.to.clone())];
+            }
+            assert_eq!(fixture.update().emptied, expected, "{script} {is_watched}");
+        }
+    }
+}
+
+#[test]
+fn copy_does_not_count_once_another_folder_is_in_its_place() {
+    let mut fixture = Fixture::new();
+    fs::write(fixture.at("one"), "1").unwrap();
+    fixture.update();
+    let [root, at, away] = ["copies", "journal", "away"].map(|name| fixture.root.path().join(name));
+    let is_present = || summary(&root, &at).unwrap().unwrap().is_present(&fixture.to).unwrap();
+    fs::rename(&fixture.to, &away).unwrap();
+    fs::create_dir(&fixture.to).unwrap();
+    fs::write(fixture.to.join("one"), "1").unwrap();
+    assert!(!is_present());
+    fs::remove_dir_all(&fixture.to).unwrap();
+    fs::rename(&away, &fixture.to).unwrap();
+    assert!(is_present());
 }

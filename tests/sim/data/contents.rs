@@ -32,6 +32,8 @@ pub(crate) struct Contents {
     pub(crate) aside: Vec<(usize, Writes)>,
     /// The paths that each host cannot use, with the reasons.
     pub(crate) blocked: BTreeMap<usize, BTreeMap<String, String>>,
+    /// The data that each host cannot find, with the reasons.
+    pub(crate) missing: BTreeMap<usize, BTreeMap<String, String>>,
 }
 
 impl Contents {
@@ -327,7 +329,7 @@ impl World {
         let leftovers = before.into_iter().filter(|(volume, _)| leftovers.contains(volume));
         self.contents.aside.extend(leftovers.map(|(_, writes)| (host, writes)));
         let at = self.wall(self.index[&from]);
-        let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
+        let copy = StandbyCopy::new(volumes, from, at, number);
         _ = self.commit_standby(host, StandbyEvent::Copied(name, copy));
     }
 }

@@ -269,7 +269,9 @@ impl World {
         let names: BTreeSet<String> = volumes.iter().map(|volume| volume.name.clone()).collect();
         let images = engine.images().unwrap_or_default();
         let blocked_paths = self.contents.blocked.get(&index).cloned().unwrap_or_default();
-        let facts = HostFacts { volumes: names, images, blocked_paths, ..host.facts() };
+        let missing_data = self.contents.missing.get(&index).cloned().unwrap_or_default();
+        let facts =
+            HostFacts { volumes: names, images, blocked_paths, missing_data, ..host.facts() };
         // `down -v` leaves folders alone.
         let volumes = volumes.into_iter().filter(|v| !is_path_name(&v.name) || v.key != v.name);
         let app = |name: &str| AppName::from(name);

@@ -1,9 +1,12 @@
 //! Detects cluster problems that need attention. Pure.
 
 use crate::volumes::backups;
-use muster_api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use muster_api::{
+    AppDetail, HostBackupsView, MissingData, Node, ReplicaView, ServiceView, WebAddressesView,
+};
 use muster_git::view::blocked;
 use muster_logic::core::Core;
+use muster_logic::volumes::missing;
 use muster_model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
     RunState, Stage, WallSeconds,
@@ -45,6 +48,15 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     all.extend(views::witness::overview(&core.view()).problems.iter().map(|(host, message)| {
         alert(AlertKind::BackupFailing, &format!("{host}.witness"), message)
     }));
+    all.extend(views::missing_data::all(&view).iter().map(|MissingData { host, name, reason }| {
+        let message = format!("on host `{host}`, {}", missing::describe(name, reason));
+        alert(AlertKind::DiskFull, &format!("{host}/{name}"), &message)
+    }));
+    all.extend(
+        views::standbys::failovers(&view, wall)
+            .iter()
+            .map(|(app, message)| alert(AlertKind::HostDown, &format!("{app}.failover"), message)),
+    );
     all.extend(overdue(&core.view(), wall).iter().map(|overdue| {
         alert(AlertKind::BackupFailing, &format!("{}.standby", overdue.volume), &describe(overdue))
     }));
@@ -68,16 +80,17 @@ pub(super) fn crash_loop_alert(status: &ReplicaStatus) -> Alert {
 }
 
 /// Describes standby copies that are overdue.
-pub(crate) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> String {
+pub(crate) fn describe(Overdue { volume, hosts, age: seconds, cause }: &Overdue) -> String {
     let on = hosts.join("`, `");
-    match seconds {
+    let problem = match seconds {
         _ if hosts.is_empty() => format!("no host can keep a standby copy of volume `{volume}`"),
         None => format!("volume `{volume}` has no standby copy on `{on}`"),
         Some(seconds) => {
             let age = format_age(*seconds);
             format!("the standby copy of volume `{volume}` on `{on}` was last updated {age} ago")
         }
-    }
+    };
+    problem + &reason_suffix(cause.as_ref())
 }
 
 pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
@@ -134,7 +147,9 @@ fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
                 replica.stuck
             }
         };
-        (is_bad && !replica.past.stopped_by_hand).then(|| reason_suffix(replica.reason.as_ref()))
+        // Missing data has an alert of its own.
+        let is_explained = replica.past.stopped_by_hand || replica.missing_data.is_some();
+        (is_bad && !is_explained).then(|| reason_suffix(replica.reason.as_ref()))
     };
     let of_service = |service: &ServiceView| {
         let ServiceView { service: name, ready, wanted, .. } = service;

@@ -12,6 +12,7 @@ use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
+use crate::volumes::missing::check_disk;
 use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;
@@ -22,10 +23,10 @@ use muster_logic::volumes::backups::restore::{
 use muster_logic::volumes::backups::together::Step;
 use muster_logic::volumes::snapshots::is_on_trial;
 use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
-use muster_storage::plain_folder;
 use muster_storage::start_gate::STOP_TIMEOUT;
 use muster_storage::start_gate::await_all;
 use muster_storage::temporary::TempVolume;
+use muster_storage::unverified_folder;
 
 /// Name of the temporary volume for test restores, without its suffix.
 const TEST_VOLUME: &str = "muster-check";
@@ -181,10 +182,11 @@ impl Agent {
         let mut restored = Vec::new();
         for (volume, snapshot) in volumes {
             let name = &volume.spec.name;
+            check_disk(storage, name).await?;
             if !volume.spec.external {
                 storage.ensure_volume(volume).await.map_err(|error| error.sentence())?;
             }
-            plain_folder(storage, name)
+            unverified_folder(storage, name)
                 .await
                 .map_err(|reason| format!("volume `{name}`: {reason}"))?;
             let new = TempVolume::create(storage, name).await?;

@@ -55,7 +55,7 @@ impl Agent {
         };
         let (mut found, images) = cluster.core.query(query).await?;
         for group in &mut found.groups {
-            drop_missing(&self.storage, group).await;
+            drop_uncreated(&self.storage, group).await;
         }
         found.groups.retain(|group| !group.volumes.is_empty());
         // Before any service stops.
@@ -65,7 +65,10 @@ impl Agent {
             false => restic.open().await,
         };
         let opened = opened.map_err(|error| error.to_string());
-        let mut volumes = Vec::new();
+        let refused = found.refused.into_iter().map(|(source, reason)| (source, Err(reason)));
+        let (refused, now) = (Vec::from_iter(refused), cluster.core.now().wall);
+        cluster.report_backups(|report| record_results(report, &refused, now)).await?;
+        let mut volumes = Vec::from_iter(refused.iter().map(volume_view));
         for group in &found.groups {
             let mut outcomes = match &opened {
                 Ok(()) => self.back_up_group(cluster, &restic, group).await,
@@ -105,11 +108,13 @@ impl Agent {
 }
 
 /// Leaves out volumes that Docker has not created yet, because no container has used them.
-async fn drop_missing(storage: &Storage, group: &mut Group) {
+async fn drop_uncreated(storage: &Storage, group: &mut Group) {
     let mut kept = Vec::new();
     for source in std::mem::take(&mut group.volumes) {
         // After an error, the backup fails with its reason.
-        if source.in_transit || !matches!(storage.volume(&source.name).await, Ok(None)) {
+        let is_new = matches!(storage.volume(&source.name).await, Ok(None))
+            && storage.verify(&source.name).await.is_ok();
+        if source.in_transit || !is_new {
             kept.push(source);
         }
     }
@@ -170,6 +175,11 @@ impl Agent {
         if let Some(Source { name, .. }) = group.volumes.iter().find(|source| source.in_transit) {
             let reason = format!("`{name}` is moving between hosts; try again once it has arrived");
             return all_failed(&group.volumes, &reason).collect();
+        }
+        for source in &group.volumes {
+            if let Err(reason) = self.storage.verify(&source.name).await {
+                return all_failed(&group.volumes, &reason).collect();
+            }
         }
         let (copied, live): (Vec<&Source>, Vec<&Source>) =
             group.volumes.iter().partition(|source| source.stops);
@@ -239,6 +249,8 @@ impl Cluster {
 
     /// Backs up a volume while it is in use.
     async fn upload_live(&self, restic: &Restic<'_>, source: &Source) -> Outcome {
+        // Hooks may have run for hours.
+        self.storage.verify(&source.name).await?;
         let at = self.core.now().wall;
         let saved = restic.back_up(source, &source.name, None).await;
         let saved = saved.map_err(|error| error.to_string())?;

@@ -14,7 +14,6 @@ use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use muster_sync::{Pass, Progress};
-use rustix::fs::syncfs;
 
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -88,6 +87,7 @@ impl Cluster {
             copy_all(&folders, Pass::Last).await?;
             let _blocked = self.mover.starts.block().await;
             for source in sources {
+                storage.verify(&source.name).await?;
                 let users = storage.volume_users(&source.name).await;
                 let users = users.map_err(|error| error.sentence())?;
                 // It may already have been starting when its service was to stop.
@@ -166,7 +166,7 @@ async fn copy(from: PathBuf, to: PathBuf, pass: Pass) -> io::Result<u64> {
 
 /// Writes restored files to the disk.
 pub(super) async fn flush(folder: PathBuf) -> Result<(), String> {
-    let flush = move || Ok(syncfs(File::open(&folder)?)?);
+    let flush = move || muster_sync::flush(&File::open(&folder)?);
     blocking(flush).await.map_err(|error| format!("cannot write to the disk: {error}"))
 }
 

@@ -197,7 +197,11 @@ impl Agent {
         }
         let outcome = blocking(move || exchange_all(&pairs)).await;
         let outcome = outcome.map_err(|error| error.to_string())?;
-        if outcome != Outcome::Done {
+        if outcome == Outcome::Done {
+            for Entry { volume, .. } in &swap.volumes {
+                self.storage.adopt(volume).await.map_err(|error| error.sentence())?;
+            }
+        } else {
             // Otherwise, the next agent would swap them after all.
             self.end_swap().await?;
         }

@@ -67,6 +67,7 @@ impl Cluster {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let (all, mut copies) = (aside::list(storage).await?, Vec::new());
         for original in names {
+            storage.verify(original).await?;
             let from = match storage.volume(original).await? {
                 Some(_) => {
                     let folder = plain_folder(storage, original).await;

@@ -11,6 +11,7 @@ use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::missing::lacks;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
 use muster_logic::volumes::uses::other_user;
@@ -119,8 +120,13 @@ fn prepare(
         return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))
             .hint(did_you_mean(name, known, otherwise)));
     };
+    let from = &group.source(view, &plan.pins).ok_or_else(|| {
+        ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
+            .hint("try again in a moment")
+    })?;
+    let mut moving = moves::in_progress(view).into_iter();
     if let Some(one) =
-        moves::in_progress(view).iter().find(|one| group.volumes.contains_key(&one.spec.name))
+        moving.find(|one| group.volumes.contains_key(&one.spec.name) && one.from != *from)
     {
         let (from, to) = (view.host_name(&one.from), view.host_name(&one.to));
         return Err(ApiError::user(format!("`{}` is moving from host `{from}` to `{to}`", one.spec.name)).hint(format!(
@@ -128,12 +134,8 @@ fn prepare(
              and then promote the copy that `muster volume ls` lists as set aside"
         )));
     }
-    let from = group.host(&plan.pins).ok_or_else(|| {
-        ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
-            .hint("try again in a moment")
-    })?;
     let previous_host = view.host_name(from);
-    if view.liveness(from) != Liveness::Dead {
+    if view.liveness(from) != Liveness::Dead && !lacks(view, from, group) {
         let message = format!("host `{previous_host}` has volume `{name}` and is still responding");
         return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));

@@ -1,7 +1,7 @@
 //! Pauses the services that write to volumes of this host while these are copied. They keep their connections,
 //! and continue whatever happens to the other host, the connection or this agent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use crate::cluster::Cluster;
 use crate::rpc::{PauseStatus, write_line};
 use muster_docker::EngineError;
 use muster_logic::core::Event;
+use muster_logic::volumes::standby::is_first_keeper;
+use muster_model::HostId;
 use muster_swarm::{RecvStream, SendStream};
 
 /// Maximum time for which services are paused. Clients and other members of a database wait longer for a response.
@@ -20,17 +22,24 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between attempts to let services continue while Docker does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Another host's request for a pause.
+pub(crate) struct Request {
+    pub(crate) peer: HostId,
+    pub(crate) volumes: BTreeSet<String>,
+    pub(crate) with_ids: bool,
+}
+
 /// Pauses services until the other host closes its half of the stream.
-#[tracing::instrument(name = "volume", skip_all, fields(id = ?volumes))]
+#[tracing::instrument(name = "volume", skip_all, fields(id = ?request.volumes))]
 pub(crate) async fn serve(
     cluster: Arc<Cluster>,
-    volumes: BTreeSet<String>,
+    request: Request,
     (mut to, mut from): (SendStream, RecvStream),
 ) {
     let _guard = cluster.pauses.lock.write().await;
     // Services that are not running must not start meanwhile.
-    cluster.core.event(Event::Paused(volumes.clone())).await;
-    let held = cluster.hold(&volumes, &mut to, &mut from).await;
+    cluster.core.event(Event::Paused(request.volumes.clone())).await;
+    let held = cluster.hold(&request, &mut to, &mut from).await;
     let result = cluster.resume().await;
     let note = match held {
         Ok(start) => {
@@ -49,10 +58,14 @@ impl Cluster {
     /// Returns when the services were paused.
     async fn hold(
         &self,
-        volumes: &BTreeSet<String>,
+        request: &Request,
         to: &mut SendStream,
         from: &mut RecvStream,
     ) -> Result<Instant, String> {
+        let (volumes, ids) = (&request.volumes, self.identify(request).await?);
+        if request.with_ids {
+            write_line(to, &PauseStatus::Ids(ids)).await.map_err(|error| error.to_string())?;
+        }
         let start = self.pause_writers(volumes).await?;
         let note = PauseStatus::Since(self.core.now().wall);
         write_line(to, &note).await.map_err(|error| error.to_string())?;
@@ -71,6 +84,22 @@ impl Cluster {
             () = stop.cancelled() => return Err("the agent is stopping".to_owned()),
         }
         self.check_paused(volumes).await.map(|()| start)
+    }
+
+    /// Checks that the volumes have their data, and returns their ids.
+    async fn identify(&self, request: &Request) -> Result<BTreeMap<String, u64>, String> {
+        // A new sequence number is a change, so two copies that both raised it would pause the services forever.
+        let (peer, volumes) = (request.peer.clone(), request.volumes.clone());
+        let is_first = self.core.query(move |core| is_first_keeper(&core.view(), &peer, &volumes));
+        let (is_first, mut ids) = (is_first.await.map_err(|error| error.message)?, BTreeMap::new());
+        for name in &request.volumes {
+            self.storage.verify(name).await?;
+            if is_first {
+                self.storage.advance(name).await.map_err(|error| error.sentence())?;
+            }
+            ids.extend(self.storage.id_of(name).map(|id| (name.clone(), id)));
+        }
+        Ok(ids)
     }
 
     /// Pauses the services that write to volumes while this host copies them. Not cancel-safe.

@@ -10,7 +10,7 @@ use muster_logic::host::operation::{Failure, StandbyPromotion};
 use muster_logic::volumes::moves;
 use muster_model::{AppName, is_path_name};
 use muster_storage::Storage;
-use muster_storage::aside::{Reason, make_room, set_folder_aside};
+use muster_storage::aside::{self, Reason, make_room, set_folder_aside};
 use muster_storage::copies::{CopyLocation, volume_of};
 use muster_storage::{content, find, rename, request};
 
@@ -65,7 +65,9 @@ async fn execute(
         let copy = location.part(&spec.name);
         if !present.contains(&spec.name) {
             // An earlier attempt has moved it.
-            storage.volume(&spec.name).await?.ok_or_else(lost)?;
+            let is_moved = aside::is_empty(&copy).await?;
+            storage.volume(&spec.name).await?.filter(|_| is_moved).ok_or_else(lost)?;
+            storage.adopt(&spec.name).await?;
             continue;
         }
         // A partial copy left by a cancelled move would make other hosts treat the volume as incomplete.
@@ -81,6 +83,7 @@ async fn execute(
         let copy = content(&spec.name, copy).await?;
         storage.ensure_volume(&volume).await?;
         rename(copy, find(storage, &spec.name).await?.folder).await?;
+        storage.adopt(&spec.name).await?;
         tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
     }
     // The rest may be all that is left of an app that does not run.

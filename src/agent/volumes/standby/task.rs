@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
 use super::takeover::{self, remove_copy};
-use super::update::{self, Baseline};
+use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
 use muster_logic::core::{Core, Event, StandbyEvent};
@@ -31,6 +31,8 @@ struct Schedule {
     /// Duration of an update: the longest of the recent ones.
     usual: Duration,
     baseline: Option<Baseline>,
+    /// Since when updates have been failing, other than because services could not be paused.
+    failing_since: Option<Instant>,
     /// What the last update tried to copy. Data that joins or leaves does not wait for the next one.
     volumes: BTreeSet<String>,
 }
@@ -152,17 +154,36 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
     let ((updated, took), ()) = tokio::join!(update, cluster.fetch_images(&order));
     // The first one copies or compares everything.
     let usual = took.min(order.every / if is_first { 4 } else { 1 }).max(last.usual * 3 / 4);
-    let (due, baseline) = match updated {
-        Ok((baseline, taken)) => (taken + delay(order.every, usual), Some(baseline)),
-        Err(reason) => {
-            tracing::warn!(copy = order.name, reason, "cannot update a standby copy");
-            let baseline = last.baseline.filter(|_| reason.starts_with(update::PAUSE_FAILED));
-            (start + order.every.min(BACKOFF_MAX), baseline)
+    let retry = start + order.every.min(BACKOFF_MAX);
+    if let Err(error) = &updated {
+        tracing::warn!(copy = order.name, reason = %error, "cannot update a standby copy");
+    }
+    let (due, baseline, failing_since) = match updated {
+        Ok((baseline, taken)) => {
+            cluster.report_stall(&order.name, None).await;
+            (taken + delay(order.every, usual), Some(baseline), None)
+        }
+        Err(UpdateError::NoPause(_)) => (retry, last.baseline, last.failing_since),
+        Err(UpdateError::Other(reason)) => {
+            // An old failure may be from before this host was last asked for a copy.
+            let is_recent = |_: &Instant| last.due.is_some_and(|due| start < due + BACKOFF_MAX);
+            let since = last.failing_since.filter(is_recent).unwrap_or_else(Instant::now);
+            if since.elapsed() >= order.tolerance {
+                cluster.report_stall(&order.name, Some(reason)).await;
+            }
+            (retry.max(Instant::now()), None, Some(since))
         }
     };
     (
         order.name,
-        Schedule { is_running: false, due: Some(due), usual, baseline, volumes: order.volumes },
+        Schedule {
+            is_running: false,
+            due: Some(due),
+            usual,
+            baseline,
+            failing_since,
+            volumes: order.volumes,
+        },
     )
 }
 
@@ -264,6 +285,23 @@ impl Cluster {
         }
     }
 
+    /// Reports that the updates of a copy keep failing, so that another host is tried, or that they no longer do.
+    async fn report_stall(&self, name: &str, reason: Option<String>) {
+        let key = name.to_owned();
+        let is_reported = move |core: &Core| {
+            core.state().standbys_of(core.me()).is_some_and(|own| own.stalled.contains_key(&key))
+        };
+        if self
+            .core
+            .query(is_reported)
+            .await
+            .is_ok_and(|is_reported| is_reported != reason.is_some())
+            && let Err(reason) = self.commit(StandbyEvent::Stalled(name.to_owned(), reason)).await
+        {
+            log(&reason);
+        }
+    }
+
     async fn commit(&self, event: StandbyEvent) -> Result<(), String> {
         let noted = self.core.commit(Event::Standby(Box::new(event))).await;
         noted.map_err(|error| error.message)
@@ -272,6 +310,7 @@ impl Cluster {
     async fn drop_copy(&self, name: &str) -> Result<(), String> {
         let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
         remove_copy(&self.storage, name).await.map_err(|failure| failure.reason)?;
+        self.report_stall(name, None).await;
         self.commit(StandbyEvent::Removed(name.to_owned())).await
     }
 
@@ -305,7 +344,8 @@ impl Cluster {
 
 /// Returns true if a record describes a stored copy. Updates without changes only advance the time in the record.
 fn is_reported(stored: Option<&StandbyCopy>, reported: Option<&StandbyCopy>) -> bool {
-    let key = |copy: &StandbyCopy| (copy.volumes.clone(), copy.from.clone(), copy.number);
+    let key =
+        |copy: &StandbyCopy| (copy.volumes.clone(), copy.from.clone(), copy.number, copy.sequence);
     stored.map(key) == reported.map(key)
         && stored.map(|copy| copy.at) <= reported.map(|copy| copy.at)
 }

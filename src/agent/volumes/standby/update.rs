@@ -4,20 +4,22 @@
 //! none. An update that fails leaves the last copy as it is.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use muster_sync::{Journal, Pass, Position, Progress};
+use muster_sync::{Journal, Mark, Pass, Position, Progress};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
 
+use super::preserve::{has_started_over, preserve};
 use crate::cluster::Cluster;
 use crate::rpc::{PauseStatus, StreamHeader, encode};
 use crate::volumes::commit;
 use muster_logic::core::StandbyEvent;
 use muster_logic::volumes::standby::work::Order;
-use muster_model::{Liveness, StandbyCopy, WallSeconds};
+use muster_model::{Failure, Liveness, StandbyCopy, WallSeconds};
 use muster_storage::aside::{Reason, set_folder_aside};
 use muster_storage::copies::{CopyLocation, blocking};
 use muster_swarm::{RecvStream, SendStream};
@@ -28,13 +30,33 @@ const FINAL_PASS_THRESHOLD: u64 = 16_000_000;
 const PASSES_MAX: usize = 5;
 /// Number of attempts to copy the last changes while services are paused.
 const ATTEMPTS: usize = 3;
-/// Start of the errors that cast no doubt on the copy.
-pub(super) const PAUSE_FAILED: &str = "cannot pause its services";
 
 type Session = muster_sync::Session<SyncIoBridge<RecvStream>, SyncIoBridge<SendStream>>;
 
 /// The positions of the parts of a copy. They apply while it has this state on the disk.
 pub(super) type Baseline = (StandbyCopy, Vec<Position>);
+
+/// Why an update has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UpdateError {
+    /// This casts no doubt on the copy, or on this host.
+    #[error("cannot pause its services: {0}")]
+    NoPause(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for UpdateError {
+    fn from(reason: String) -> Self {
+        Self::Other(reason)
+    }
+}
+
+impl From<Failure> for UpdateError {
+    fn from(failure: Failure) -> Self {
+        Self::Other(failure.reason)
+    }
+}
 
 struct Update<'u> {
     cluster: &'u Cluster,
@@ -44,6 +66,8 @@ struct Update<'u> {
     journal: Option<Journal>,
     /// `None` if the other host is too old for it.
     session: Option<Session>,
+    /// The parts as they were when the update began.
+    marks: Vec<(PathBuf, Mark)>,
     /// The result so far.
     copy: StandbyCopy,
 }
@@ -54,30 +78,45 @@ pub(super) async fn run(
     cluster: &Cluster,
     order: &Order,
     baseline: Option<Baseline>,
-) -> Result<(Baseline, Instant), String> {
+) -> Result<(Baseline, Instant), UpdateError> {
+    let _guard = cluster.mover.try_lock(&order.name)?;
+    // A part that was set aside is missing from the next attempt, so this ends.
+    loop {
+        if let Some(updated) = attempt(cluster, order, baseline.as_ref()).await? {
+            return Ok(updated);
+        }
+    }
+}
+
+/// Like [`run`], but returns `None` if it has set a part aside instead.
+async fn attempt(
+    cluster: &Cluster,
+    order: &Order,
+    baseline: Option<&Baseline>,
+) -> Result<Option<(Baseline, Instant)>, UpdateError> {
     let (storage, start) = (&cluster.storage, Instant::now());
-    let _guard = cluster.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
     let location = CopyLocation::create(storage, order.app.as_str(), &order.name).await?;
+    location.check_disks(storage, &order.volumes).await?;
     let mut stored = location.prepare().await?;
     for volume in &order.leftovers {
         let (part, now) = ((volume.as_str(), location.part(volume)), cluster.core.now().wall);
-        let aside = set_folder_aside(storage, part, Reason::AppDown, now).await;
-        aside.map_err(|failure| failure.reason)?;
+        set_folder_aside(storage, part, Reason::AppDown, now).await?;
         stored = location.prepare().await?;
     }
     cluster.report_copy(&order.name, stored.clone()).await?;
     let Order { volumes, from, number, .. } = order.clone();
-    let copy =
-        StandbyCopy { volumes, from, number, at: WallSeconds(0), size: 0, sent: 0, paused_ms: 0 };
-    let mut update = Update { cluster, order, location, journal: None, session: None, copy };
+    let copy = StandbyCopy::new(volumes, from, WallSeconds(0), number);
+    let mut update =
+        Update { cluster, order, location, journal: None, session: None, marks: Vec::new(), copy };
     let mut positions = update.create_parts(stored.as_ref()).await?;
-    let stored = stored.filter(|old| {
-        (&old.volumes, &old.from, old.number) == (&order.volumes, &order.from, number)
-    });
-    if let Some((_, known)) = baseline.filter(|(state, _)| Some(state) == stored.as_ref()) {
-        positions = known;
+    if let Some((_, known)) =
+        baseline.filter(|(state, _)| Some(state) == stored.as_ref() && update.continues(state))
+    {
+        positions.clone_from(known);
     }
-    let (baseline, taken) = update.transfer(stored, positions).await?;
+    let Some((baseline, taken)) = update.transfer(stored, positions).await? else {
+        return Ok(None);
+    };
     let Update { mut copy, location, .. } = update;
     copy.size = copy.size.max(baseline.1.iter().map(|position| position.size).sum());
     let (sent, paused_ms, took) = (copy.sent, copy.paused_ms, start.elapsed().as_millis());
@@ -85,10 +124,16 @@ pub(super) async fn run(
     tracing::info!(copy = order.name, sent, paused_ms, took, full_scan, "updated a standby copy");
     commit(&cluster.core, StandbyEvent::Copied(order.name.clone(), copy)).await?;
     location.retain_folders(storage, &order.volumes).await?;
-    Ok((baseline, taken))
+    Ok(Some((baseline, taken)))
 }
 
 impl Update<'_> {
+    /// Returns true if a stored copy is of the same volumes on the same host.
+    fn continues(&self, stored: &StandbyCopy) -> bool {
+        let Order { volumes, from, number, .. } = self.order;
+        (&stored.volumes, &stored.from, stored.number) == (volumes, from, *number)
+    }
+
     /// Writes the parts that the copy lacks directly, since there is no earlier state of them to preserve.
     async fn create_parts(
         &mut self,
@@ -99,6 +144,8 @@ impl Update<'_> {
         for volume in &order.volumes {
             let folder = self.location.create_part(storage, volume).await?;
             positions.push(Position::new(folder.clone()));
+            let part = folder.clone();
+            self.marks.push((folder.clone(), blocking(move || Mark::read(&part)).await?));
             if stored.is_some_and(|stored| stored.volumes.contains(volume)) {
                 continue;
             }
@@ -120,7 +167,8 @@ impl Update<'_> {
         &mut self,
         stored: Option<StandbyCopy>,
         mut positions: Vec<Position>,
-    ) -> Result<(Baseline, Instant), String> {
+    ) -> Result<Option<(Baseline, Instant)>, UpdateError> {
+        let complete = stored.as_ref().filter(|stored| self.continues(stored));
         let mut attempts = 1;
         let taken = loop {
             let (send, receive) =
@@ -129,12 +177,13 @@ impl Update<'_> {
                 ((SyncIoBridge::new(receive), SyncIoBridge::new(send)), positions.clone());
             self.session = blocking(move || Session::open(link, known)).await?;
             let checked = Instant::now();
-            let is_current = self.early_passes(stored.is_some()).await?;
+            let is_current = self.early_passes(complete.is_some()).await?;
             if let Some(session) = &self.session {
                 positions.clone_from(&session.positions);
-                if let Some(stored) = stored.as_ref().filter(|_| is_current) {
+                if let Some(stored) = complete.filter(|_| is_current) {
                     self.copy.at = WallSeconds(session.checked_at());
-                    return Ok(((stored.clone(), positions), checked));
+                    (self.copy.sequence, self.copy.ids) = (stored.sequence, stored.ids.clone());
+                    return Ok(Some(((stored.clone(), positions), checked)));
                 }
             }
             let paused = Instant::now();
@@ -145,20 +194,45 @@ impl Update<'_> {
             if attempts == ATTEMPTS || !matches!(liveness, Ok(Liveness::Alive)) {
                 return Err(reason);
             }
-            tracing::info!(copy = self.order.name, reason, "trying again");
+            tracing::info!(copy = self.order.name, %reason, "trying again");
             attempts += 1;
         };
+        if let Some(stored) = &stored {
+            if self.preserve(stored).await? {
+                return Ok(None);
+            }
+            self.copy.sequence = stored.sequence.saturating_add(1);
+        }
         let size = self.copy.size.max(positions.iter().map(|position| position.size).sum());
         let stored = StandbyCopy { size, ..self.copy.clone() };
-        let journal = self.journal.take().ok_or("bug: there is no journal")?;
+        let journal = self.journal.take().ok_or_else(|| "bug: there is no journal".to_owned())?;
+        let marks = std::mem::take(&mut self.marks);
         let (location, state, session) =
             (self.location.clone(), stored.clone(), self.session.take());
-        let apply = move || location.apply(journal, &state);
+        let apply = move || location.apply(journal, &state, &marks);
         let finish = move || match session {
             Some(session) => session.finish(apply),
             None => apply().map(|()| positions),
         };
-        Ok(((stored, blocking(finish).await?), taken))
+        Ok(Some(((stored, blocking(finish).await?), taken)))
+    }
+
+    /// Sets aside the parts that the journal would empty or replace with other data. Returns true if there were any.
+    async fn preserve(&mut self, stored: &StandbyCopy) -> Result<bool, UpdateError> {
+        let (cluster, order, mut has_changed) = (self.cluster, self.order, false);
+        for volume in stored.volumes.intersection(&order.volumes) {
+            let part = self.location.part(volume);
+            if has_started_over(volume, stored, &self.copy)
+                || self.with_journal(move |journal| journal.empties(&part)).await?
+            {
+                let now = cluster.core.now().wall;
+                has_changed |= preserve(&cluster.storage, &self.location, volume, now).await?;
+            }
+        }
+        if has_changed {
+            cluster.observer.observe().await;
+        }
+        Ok(has_changed)
     }
 
     /// Collects changes while services run. Returns true if a complete copy needs none.
@@ -182,13 +256,17 @@ impl Update<'_> {
     }
 
     /// Copies the last changes, from a snapshot or while services are paused.
-    async fn final_pass(&mut self) -> Result<(), String> {
+    async fn final_pass(&mut self) -> Result<(), UpdateError> {
         self.with_journal(Journal::restart).await?;
-        let (mut send, receive) =
-            self.open(StreamHeader::Pause { volumes: self.order.volumes.clone() }).await?;
+        let header = StreamHeader::Pause { volumes: self.order.volumes.clone(), with_ids: true };
+        let (mut send, receive) = self.open(header).await?;
         let mut notes = BufReader::new(receive).lines();
-        let PauseStatus::Since(at) = read_status(&mut notes).await? else {
-            return Err("unexpected response".to_owned());
+        let mut status = read_status(&mut notes).await?;
+        if let PauseStatus::Ids(ids) = status {
+            (self.copy.ids, status) = (ids, read_status(&mut notes).await?);
+        }
+        let PauseStatus::Since(at) = status else {
+            return Err("unexpected response".to_owned().into());
         };
         // If these fail, the other host notices the end of the stream.
         self.check(Pass::Last).await?;
@@ -198,7 +276,7 @@ impl Update<'_> {
         }
         send.shutdown().await.map_err(|error| error.to_string())?;
         let PauseStatus::Over { millis } = read_status(&mut notes).await? else {
-            return Err("unexpected response".to_owned());
+            return Err("unexpected response".to_owned().into());
         };
         (self.copy.at, self.copy.paused_ms) = (at, millis);
         if is_captured {
@@ -270,11 +348,11 @@ impl Update<'_> {
 }
 
 /// Reads what the other host says about its services.
-async fn read_status(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseStatus, String> {
+async fn read_status(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseStatus, UpdateError> {
     let line = notes.next_line().await.map_err(|error| error.to_string())?;
-    let line = line.ok_or("the connection was closed")?;
+    let line = line.ok_or_else(|| "the connection was closed".to_owned())?;
     match serde_json::from_str(&line).map_err(|error| error.to_string())? {
-        PauseStatus::Failed(reason) => Err(format!("{PAUSE_FAILED}: {reason}")),
+        PauseStatus::Failed(reason) => Err(UpdateError::NoPause(reason)),
         note => Ok(note),
     }
 }

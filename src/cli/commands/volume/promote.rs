@@ -9,8 +9,8 @@ use muster_api::PromoteVolume;
 
 /// Fail over to the standby copy of a volume, or recover data that was set aside
 ///
-/// If the host of a volume has failed, its services start on the host with the standby copy. Changes since the last
-/// update of the copy are only on the failed host. If that host returns, its volume is kept under another name.
+/// If the host or the disk of a volume has failed, its services start on the host with the standby copy. Changes since
+/// the last update of the copy are only on the failed disk. If that returns, its volume is kept under another name.
 ///
 /// Given the name of data that was set aside, such as `shop_data.old-20260621-143000`, it stops the services, puts
 /// that data back into its volume, and starts them again. The replaced data is set aside for 7 days.

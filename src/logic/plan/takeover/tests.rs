@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::plan::plan;
-use crate::testing::{Cluster, app, deployment, host, revision, standby_copy, volume};
+use crate::testing::{Cluster, app, deployment, host, host_number, revision, standby_copy, volume};
 use crate::view::Promotion;
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::removal;
 use crate::volumes::standby::work::work;
+use crate::volumes::standby::{groups, keepers};
 use muster_model::{
     HostId, HostStandbys, Intent, Moment, Plan, Revision, StandbyRules, VolumeSpec, WallSeconds,
 };
@@ -90,6 +91,76 @@ fn pending_takeover_outlasts_down_unless_that_deletes_the_volume() {
             assert_eq!(work(view, WallSeconds(0)).takeovers.len(), n_due, "{intent:?}");
         });
     }
+}
+
+/// Returns a cluster in which the volume is on the last host, which is alive, and host 1 has a copy that may take over.
+fn protected() -> Cluster {
+    let (mut cluster, mut shop) = (Cluster::new(3), shop(1));
+    shop.deployments.values_mut().next().unwrap().placement.data_host = Some(host(3));
+    shop.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().auto = true;
+    cluster.deploy(shop);
+    cluster.add_volume(3, "shop_data");
+    cluster.report_standbys(1, &standby_copy(3, 100));
+    cluster
+}
+
+fn takes_over(cluster: &Cluster, on: Option<&HostId>) -> bool {
+    next(cluster, on).is_some_and(|plan| plan.pins["shop_data"] == host(1))
+}
+
+#[test]
+fn live_host_only_loses_missing_data_that_it_has_given_up_to_a_recent_copy() {
+    let mut cluster = protected();
+    assert!(!takes_over(&cluster, Some(&host(1))));
+    cluster.change(3, |facts| facts.missing_data = [("shop_data".into(), "is gone".into())].into());
+    assert!(!takes_over(&cluster, None));
+    assert!(cluster.look(|view| work(view, WallSeconds(100)).orders.is_empty()));
+    for (overdue, is_automatic) in [(99, true), (100, false)] {
+        let given_up = ["shop_data".to_owned()].into();
+        let overdue = [("shop_data".to_owned(), WallSeconds(overdue))].into();
+        cluster.report_standbys(3, &HostStandbys { given_up, overdue, ..HostStandbys::default() });
+        assert_eq!(takes_over(&cluster, None), is_automatic);
+        assert!(takes_over(&cluster, Some(&host(1))));
+    }
+}
+
+#[test]
+fn copy_takes_over_from_the_dead_source_of_a_move() {
+    let (mut cluster, mut moved) = (protected(), shop(2));
+    let db = moved.deployments.values_mut().next().unwrap();
+    (db.placement.data_host, db.placement.data_from) = (Some(host(2)), Some(host(3)));
+    cluster.add_volume(2, "shop_data.incoming");
+    cluster.submit(moved);
+    assert_eq!(cluster.plan().unwrap().pins["shop_data"], host(2));
+    assert!(!takes_over(&cluster, Some(&host(1))));
+
+    cluster.kill(3);
+    let pending = cluster.look(|view| work(view, WallSeconds(100)));
+    assert_eq!(pending, Default::default(), "the copy stays as it is");
+    cluster.planned_by(1, next(&cluster, Some(&host(1))).unwrap());
+    let plan = cluster.settle();
+    assert_eq!(
+        (&plan.takeovers["shop_data"].from, &plan.assignments[0].host),
+        (&host(3), &host(1))
+    );
+}
+
+#[test]
+fn stalled_copy_is_kept_until_another_host_has_one() {
+    let mut cluster = protected();
+    let hosts = |cluster: &Cluster| {
+        cluster.look(|view| {
+            let revision = view.state.winner(&app()).unwrap();
+            let found = keepers(view, (revision, &groups(revision)[0]), &host(3), WallSeconds(100));
+            Vec::from_iter(found.into_iter().map(host_number))
+        })
+    };
+    assert_eq!(hosts(&cluster), [1]);
+    let stalled = [("shop_data".to_owned(), "the disk is full".to_owned())].into();
+    cluster.report_standbys(1, &HostStandbys { stalled, ..standby_copy(3, 100) });
+    assert_eq!(hosts(&cluster), [2, 1]);
+    cluster.report_standbys(2, &standby_copy(3, 200));
+    assert_eq!(hosts(&cluster), [2]);
 }
 
 #[test]

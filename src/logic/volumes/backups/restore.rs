@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::images;
 use super::per_replica::replica_volumes;
+use super::places::Places;
 pub use crate::deprecated::volume_backup_restore::*;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
@@ -74,6 +75,14 @@ pub enum RestoreError {
         /// The app.
         app: AppName,
     },
+    /// A folder has no snapshot, and the app has snapshots of folders that it no longer uses.
+    #[error("`{folder}` has no backup, and the backup of `{unused}` matches no folder of the app")]
+    Unmatched {
+        /// The folder without a snapshot.
+        folder: String,
+        /// The folders with snapshots.
+        unused: String,
+    },
     /// The volume has no host.
     #[error("volume `{volume}` is not assigned to a host yet")]
     NoHost {
@@ -99,6 +108,10 @@ impl RestoreError {
             }
             Self::NoVolume { known, .. } => format!("known volumes: `{}`", known.join("`, `")),
             Self::NoSnapshot { .. } => "run `muster backup ls` to see all backups".to_owned(),
+            Self::Unmatched { .. } => {
+                "mount the folder as it was in the backup, or restore the rest with `--volume`"
+                    .to_owned()
+            }
             Self::NoHost { .. } => "start the app with `muster up` first".to_owned(),
             Self::DeadHost { host, .. } => format!(
                 "if the host is permanently lost, run `muster node rm --force {host}`, then try \
@@ -137,6 +150,7 @@ pub fn choose(
     };
     let mut all: Vec<VolumeLocation<'_>> =
         all.filter(|location| !is_folder(location)).chain(others).collect();
+    let places = Places::new(revision, all.iter().map(|one| (one.key, &one.name)), snapshots);
     let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
     let wants_images =
         !lost.is_empty() && selector.volume.as_ref().is_none_or(|one| *one == archive);
@@ -182,7 +196,8 @@ pub fn choose(
             continue;
         }
         let from = if is_per_host { host_name.as_ref() } else { selector.host.as_ref() };
-        let Some(snapshot) = newest(&volume, from) else {
+        let former = || newest(places.former_name(&volume)?, from);
+        let Some(snapshot) = newest(&volume, from).or_else(former) else {
             chosen.without.insert(volume);
             continue;
         };
@@ -193,6 +208,11 @@ pub fn choose(
             return Err(RestoreError::DeadHost { volume, host: view.host_name(&host) });
         }
         chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
+    }
+    if named.is_none()
+        && let Some((folder, unused)) = places.unmatched(&chosen.without)
+    {
+        return Err(RestoreError::Unmatched { folder, unused });
     }
     match chosen.volumes.is_empty() && chosen.images.is_none() {
         true => Err(RestoreError::NoSnapshot { app: app() }),

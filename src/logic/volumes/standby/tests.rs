@@ -3,7 +3,7 @@
 use super::work::{Work, work};
 use super::*;
 use crate::testing::{Cluster, bind, host, host_number, mounting, revision, standby_copy, volume};
-use muster_model::Availability;
+use muster_model::{Availability, WallSeconds};
 
 /// Returns a revision in which these volumes have copies.
 fn copied(services: &[(&str, Deployment)], keys: &[(&str, StandbyRules)]) -> Revision {

@@ -10,8 +10,9 @@ use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
+use crate::volumes::missing::lacks;
 use crate::volumes::snapshots::is_on_trial;
-use crate::volumes::{last_run, planned_revision};
+use crate::volumes::{last_run, moves, planned_revision};
 use muster_model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
     WallSeconds, is_path_name,
@@ -39,6 +40,8 @@ pub struct Order {
     pub address: SocketAddr,
     /// Time between updates.
     pub every: Duration,
+    /// Time after which updates that keep failing count as stalled.
+    pub tolerance: Duration,
     /// Number of takeovers before.
     pub number: u64,
 }
@@ -74,7 +77,8 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     let mut work = Work::default();
     let own = view.state.standbys_of(view.me).cloned().unwrap_or_default();
     let mut kept = BTreeSet::new();
-    let mut running = BTreeSet::new();
+    let (mut running, mut relieved) = (BTreeSet::new(), BTreeSet::new());
+    let moving = moves::in_progress(view);
     for (app, plan) in &view.plans {
         // Most apps have no volumes, and their revisions are packed.
         let winner = view.state.winner(app).filter(|_| !plan.pins.is_empty());
@@ -102,8 +106,9 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 .iter()
                 .filter(|(_, copy)| group.volumes.keys().any(|name| copy.volumes.contains(name)));
             let older = older.map(|(name, _)| name.clone());
-            let Some(from) = group.host(&plan.pins) else {
-                // Its host was removed, and its services wait for `up`.
+            let is_moving = moving.iter().any(|one| group.volumes.contains_key(&one.spec.name));
+            let Some(from) = group.host(&plan.pins).filter(|_| !is_moving) else {
+                // The source of the move may yet fail. Or its host was removed, and its services wait for `up`.
                 kept.extend(older);
                 continue;
             };
@@ -116,6 +121,8 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             // Until the others have a copy, an older one may be the only one.
             if hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
                 kept.extend(older);
+            } else if !is_mine && group.stall_on(view, view.me).is_some() {
+                relieved.insert(group.copy_name());
             }
             kept.extend(is_mine.then(|| group.copy_name()));
             // Its own old folders have to be set aside first.
@@ -125,6 +132,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 .any(|name| is_path_name(name) && view.has_volume(view.me, name));
             let is_mine = is_mine
                 && !has_old
+                && !lacks(view, from, &group)
                 && !is_on_trial(view, group.volumes.keys())
                 && group.leader.is_none();
             // Until its takeover is complete, that host may have stale data under the same name.
@@ -190,6 +198,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             && !volumes.iter().any(is_down)
     };
     work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
+    work.unneeded.extend(relieved.into_iter().filter(|name| !own.copies.contains_key(name)));
     for (name, copy) in &own.copies {
         let is_at_risk =
             work.unneeded.contains(name) || work.orders.iter().any(|order| order.name == *name);
@@ -307,6 +316,7 @@ fn order(
         from: from.clone(),
         address,
         every: if is_leaving { SHUTDOWN_INTERVAL } else { Duration::from_secs(group.rules.every) },
+        tolerance: Duration::from_secs(group.rules.tolerance()),
         number,
     }
 }

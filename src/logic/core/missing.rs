@@ -1,0 +1,114 @@
+//! Keeps services away from data that this host cannot find, and lets a standby copy take over if it stays missing.
+//!
+//! The host is alive, so no timeout on other hosts can tell that it has stopped writing. It says so itself: it stops all
+//! services of the group, and then reports the volumes as given up. If the data returns first, it withdraws the report,
+//! and waits for a takeover that may be under way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::host::Desired;
+use crate::host::operation::Observation;
+use crate::view::ClusterView;
+use crate::volumes::missing::{blocker, lacks, local_needs, needs};
+use crate::volumes::standby::{Group, automatic_successor, local_groups};
+use crate::volumes::witness::FAST_TAKEOVER_DELAY;
+use muster_model::{ContainerState, Moment, is_within};
+
+/// Time in which a plan with a takeover would arrive after a report was withdrawn.
+const WITHDRAWAL_DELAY: Duration = Duration::from_secs(10);
+
+/// Timers for missing data.
+#[derive(Debug, Clone, Default)]
+pub(super) struct MissingData {
+    /// Since when each group that could fail over has been incomplete, by its name.
+    since: BTreeMap<String, Moment>,
+    /// Volumes that were given up, and when their services may start again.
+    withdrawn: BTreeMap<String, Moment>,
+}
+
+impl MissingData {
+    /// Stops the replicas that have to wait. Returns the volumes to report as given up.
+    pub(super) fn apply(
+        &mut self,
+        now: Moment,
+        view: &ClusterView<'_>,
+        seen: &Observation,
+        desired: &mut [Desired<'_>],
+    ) -> BTreeSet<String> {
+        let due = self.due_groups(now, view);
+        let runs = |item: &Desired<'_>| {
+            let mut all = seen.containers.iter().chain(&seen.steps);
+            all.any(|container| {
+                container.replica == item.assignment.replica
+                    && !matches!(
+                        container.state,
+                        ContainerState::Created | ContainerState::Exited { .. }
+                    )
+            })
+        };
+        let uses = |item: &Desired<'_>, volume: &String| {
+            needs(view, item.assignment).keys().any(|name| is_within(name, volume))
+        };
+        let is_idle = |group: &&Group| {
+            let mut running = desired.iter().filter(|item| runs(item));
+            !running.any(|item| group.volumes.keys().any(|volume| uses(item, volume)))
+        };
+        let given_up = due.iter().filter(is_idle).flat_map(|group| group.volumes.keys());
+        let given_up: BTreeSet<String> = given_up.cloned().collect();
+        let reported = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.given_up);
+        let withdrawn = reported.filter(|volume| !given_up.contains(*volume));
+        self.withdrawn.extend(withdrawn.map(|volume| (volume.clone(), now + WITHDRAWAL_DELAY)));
+        self.withdrawn.retain(|_, until| *until > now);
+        for item in desired {
+            let mut leaving = due.iter().flat_map(|group| group.volumes.keys());
+            let reason = if blocker(view, item.assignment).is_some() {
+                "its data is missing"
+            } else if leaving.any(|volume| uses(item, volume)) {
+                "data that is copied with its own is missing; failing over"
+            } else if self.withdrawn.keys().any(|volume| uses(item, volume)) {
+                "checking that no other host has taken over its volume"
+            } else {
+                continue;
+            };
+            item.keep_stopped(None);
+            item.kept_out = item.kept_out.or(Some(reason));
+        }
+        given_up
+    }
+
+    /// Returns when a timer expires.
+    pub(super) fn next_deadline(&self, now: Moment) -> Option<Moment> {
+        let due = self.since.values().map(|since| *since + FAST_TAKEOVER_DELAY);
+        due.chain(self.withdrawn.values().copied()).filter(|at| *at > now).min()
+    }
+
+    /// Returns the groups whose disk has had the time to be mounted, and that a copy can take over.
+    fn due_groups(&mut self, now: Moment, view: &ClusterView<'_>) -> Vec<Group> {
+        let own = view.hosts.get(view.me).filter(|own| !own.facts.missing_data.is_empty());
+        let Some(own) = own else {
+            self.since.clear();
+            return Vec::new();
+        };
+        // A user who has stopped the services may be working on the disk.
+        let mut awaited = local_needs(view);
+        awaited.retain(|name, need| need.is_active && own.facts.missing_data.contains_key(name));
+        let groups = local_groups(view).filter(|(_, group)| {
+            group.rules.auto
+                && lacks(view, view.me, group)
+                && awaited.keys().any(|name| group.contains(name))
+        });
+        let (before, mut due) = (std::mem::take(&mut self.since), Vec::new());
+        for (revision, group) in groups {
+            let since = before.get(group.name()).copied().unwrap_or(now);
+            self.since.insert(group.name().to_owned(), since);
+            let source = (view.me, group.last_takeover(view));
+            if now.since(since) >= FAST_TAKEOVER_DELAY
+                && automatic_successor(view, (revision, &group), source).is_some()
+            {
+                due.push(group);
+            }
+        }
+        due
+    }
+}

@@ -1,0 +1,51 @@
+//! Which copies are too old to take over by themselves.
+//!
+//! The host with the data decides, because it knows whether it has been running, and because copies are dated by its
+//! clock. After its failure, its last report applies.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Group, local_groups, successor};
+use crate::view::ClusterView;
+use crate::volumes::missing::lacks;
+use crate::volumes::snapshots::is_on_trial;
+use muster_model::{HostId, Revision, StandbyCopy, WallSeconds};
+
+/// Like [`successor`], but only returns a copy that is not overdue.
+pub fn automatic_successor<'a>(
+    view: &ClusterView<'a>,
+    (revision, group): (&Revision, &Group),
+    (from, number): (&HostId, u64),
+) -> Option<(&'a HostId, &'a StandbyCopy)> {
+    let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
+    let newest = successor(view, (revision, group), (from, number), None);
+    newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
+}
+
+/// Returns this host's [`HostStandbys::overdue`](muster_model::HostStandbys::overdue), and the time until another copy
+/// will be overdue. `uptime` is that of its agent.
+pub fn overdue_report(
+    view: &ClusterView<'_>,
+    now: WallSeconds,
+    uptime: Duration,
+) -> (BTreeMap<String, WallSeconds>, Option<Duration>) {
+    let copies = view.state.standbys().flat_map(|(_, report)| report.copies.values());
+    let copies: Vec<&StandbyCopy> = copies.filter(|copy| copy.from == *view.me).collect();
+    let (mut report, mut waits) = (BTreeMap::new(), Vec::new());
+    for (_, group) in local_groups(view) {
+        let known = view.state.standbys_of(view.me).and_then(|own| own.overdue.get(group.name()));
+        // Updates wait for these on purpose.
+        let is_suspended = lacks(view, view.me, &group) || is_on_trial(view, group.volumes.keys());
+        let own = copies.iter().filter(|copy| copy.volumes.contains(group.name()));
+        let overdue = own.map(|copy| copy.at).filter(|at| {
+            // A copy does not fall behind while this host is off.
+            let age = now.0.saturating_sub(at.0).min(uptime.as_secs());
+            let left = group.rules.age_max().checked_sub(age).filter(|_| !is_suspended);
+            waits.extend(left.map(|left| Duration::from_secs(left.saturating_add(1))));
+            known.is_some_and(|known| at <= known) || left.is_none() && !is_suspended
+        });
+        report.extend(overdue.max().map(|at| (group.name().to_owned(), at)));
+    }
+    (report, waits.into_iter().min())
+}

@@ -1,0 +1,145 @@
+//! Decides whether what is at a path now is the data that was there before. All functions block.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use serde::{Deserialize, Serialize};
+
+use crate::inspect::inspect_volume;
+use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_points, share};
+use muster_model::is_within;
+use muster_sync::{Likeness, Mark, if_exists};
+
+/// A folder or file as it was last seen.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) path: PathBuf,
+    pub(crate) mark: Mark,
+    /// The mount point of its file system.
+    pub(crate) disk: String,
+    /// The creation time of that file system's root, which tells it from another one on the same mount point.
+    formatted: Option<(i64, u32)>,
+}
+
+/// Why data counts as missing. Each message completes a sentence that begins with its name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Absence {
+    /// Nothing is mounted where its disk was.
+    #[error("has disappeared: its disk `{0}` is not mounted")]
+    NotMounted(String),
+    /// It is new, and would be created in the place of a disk that has other data.
+    #[error("belongs on the disk `{0}`, which is not mounted")]
+    AwaitsDisk(String),
+    /// Nothing, or only an empty folder, is in its place on this disk.
+    #[error("has disappeared from the disk `{0}`")]
+    Gone(String),
+    /// Other files are in its place on this disk.
+    #[error("has been replaced by other files on the disk `{0}`")]
+    Replaced(String),
+    /// Its path leads to another file system, which is mounted here.
+    #[error("has disappeared: another disk is in its place at `{0}`")]
+    OtherDisk(String),
+    /// This disk has an earlier state of it.
+    #[error("has been rolled back to an older state on the disk `{0}`")]
+    Older(String),
+    /// This disk fails with this error.
+    #[error("cannot be read from the disk `{0}`: {1}")]
+    Unreadable(String, String),
+}
+
+impl Absence {
+    /// Returns true if there is no working disk in its place, so that nothing may be written there.
+    pub fn lacks_disk(&self) -> bool {
+        match self {
+            Self::NotMounted(_) | Self::AwaitsDisk(_) | Self::Unreadable(..) => true,
+            Self::Gone(_) | Self::Replaced(_) | Self::OtherDisk(_) | Self::Older(_) => false,
+        }
+    }
+}
+
+impl Identity {
+    /// Identifies what is at a path, and with `advance`, raises its sequence number first. Returns `None` if there is
+    /// nothing to look after: no folder or file, or one that is in memory or on a file server.
+    pub(crate) fn take(path: &Path, advance: bool) -> io::Result<Option<Self>> {
+        let mounts = fs::read_to_string(MOUNT_TABLE)?;
+        let Some(real) = resolve(path, &mounts)? else { return Ok(None) };
+        let kind = fs::metadata(path)?.file_type();
+        if share(&real, &mounts).is_some()
+            || is_in_memory(&real, &mounts)
+            || !kind.is_dir() && !kind.is_file()
+        {
+            return Ok(None);
+        }
+        let mark = if advance { Mark::advance(path) } else { Mark::read(path) }?;
+        let (disk, formatted) = disk_of(&real, &mounts)?;
+        Ok(Some(Self { path: path.to_owned(), mark, disk, formatted }))
+    }
+
+    /// Returns true if the data is where it was. Costs two system calls.
+    pub(crate) fn is_in_place(&self) -> bool {
+        Mark::read(&self.path).is_ok_and(|found| self.mark.compare(&found) == Likeness::Same)
+    }
+
+    /// Looks for the data at its current path. That is `None` for a volume that Docker no longer has.
+    pub(crate) fn verify(&self, path: Option<&Path>) -> Result<(), Absence> {
+        let unreadable =
+            |error: io::Error| Absence::Unreadable(self.disk.clone(), error.to_string());
+        self.compare(path).map_err(unreadable)?.map_or(Ok(()), Err)
+    }
+
+    fn compare(&self, path: Option<&Path>) -> io::Result<Option<Absence>> {
+        let mounts = fs::read_to_string(MOUNT_TABLE)?;
+        let real = path.map_or(Ok(None), |path| resolve(path, &mounts))?;
+        // A file server has guards of its own.
+        if real.as_ref().is_some_and(|real| share(real, &mounts).is_some()) {
+            return Ok(None);
+        }
+        let found = real.as_ref().map(|real| Mark::read(real.as_ref())).transpose()?;
+        let likeness = found.map(|found| self.mark.compare(&found));
+        let disk = self.disk.clone();
+        let absence = match (likeness, real) {
+            (Some(Likeness::Same), _) => return Ok(None),
+            _ if !is_mounted(&disk, &mounts) => Absence::NotMounted(disk),
+            (Some(Likeness::Older), _) => Absence::Older(disk),
+            (_, None) => Absence::Gone(disk),
+            (_, Some(real)) => match disk_of(&real, &mounts)? {
+                (other, formatted) if (&other, formatted) != (&disk, self.formatted) => {
+                    Absence::OtherDisk(other)
+                }
+                _ if has_files(real.as_ref())? => Absence::Replaced(disk),
+                _ => Absence::Gone(disk),
+            },
+        };
+        Ok(Some(absence))
+    }
+}
+
+/// Returns true for a file, and for a folder with more than the empty folders that Docker creates.
+pub(crate) fn has_files(path: &Path) -> io::Result<bool> {
+    // The deadline keeps it from reading any content.
+    Ok(inspect_volume(path, Instant::now())?.is_some_and(|found| !found.empty))
+}
+
+pub(crate) fn is_mounted(disk: &str, mounts: &str) -> bool {
+    // In a chroot, the table lacks the root.
+    disk == "/" || mount_points(mounts).any(|at| at == disk)
+}
+
+/// Follows the links in a path. Returns `None` if nothing is there. Does not access a file server, which may be down.
+fn resolve(path: &Path, mounts: &str) -> io::Result<Option<String>> {
+    let text = path.to_string_lossy();
+    if share(&text, mounts).is_some() {
+        return Ok(Some(text.into_owned()));
+    }
+    Ok(if_exists(fs::canonicalize(path))?.map(|real| real.to_string_lossy().into_owned()))
+}
+
+/// Returns the mount point above a path without links, and the creation time of its root.
+fn disk_of(real: &str, mounts: &str) -> io::Result<(String, Option<(i64, u32)>)> {
+    let above = mount_points(mounts).filter(|at| is_within(real, at));
+    let disk = above.max_by_key(String::len).unwrap_or_else(|| "/".to_owned());
+    let formatted = Mark::read(disk.as_ref())?.created;
+    Ok((disk, formatted))
+}

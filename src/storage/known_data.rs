@@ -1,0 +1,128 @@
+//! The volumes and paths that this host has used, each with the identity that it had then. Data that is on this list and
+//! not on the disk is missing, not new.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::disk::lock;
+use crate::identity::{Identity, is_mounted};
+use crate::mounts::MOUNT_TABLE;
+use muster_logic::volumes::missing::Users;
+use muster_model::is_within;
+use muster_swarm::write_private;
+use muster_sync::if_exists;
+
+const FILE: &str = "data.json";
+
+/// A volume or path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// Random. Stays the same through restores, and changes when the data starts over.
+    pub(crate) id: u64,
+    /// `None` once a user has given the data up: whatever is found next takes its place.
+    pub(crate) identity: Option<Identity>,
+    /// The app and the key in the labels of a volume that muster has created.
+    pub(crate) labels: Option<(String, String)>,
+    pub(crate) users: Users,
+    /// Whether services are waiting for it. Files that appear then may be half of a copy that somebody is making.
+    pub(crate) is_awaited: bool,
+}
+
+impl Entry {
+    pub(crate) fn new() -> Self {
+        let users = Users::new();
+        Self { id: rand::random(), identity: None, labels: None, users, is_awaited: false }
+    }
+}
+
+/// The list, and what is currently missing from the disks.
+#[derive(Debug)]
+pub(crate) struct KnownData {
+    file: PathBuf,
+    entries: Mutex<BTreeMap<String, Entry>>,
+    /// What the file contains. Also serializes writes.
+    saved: Mutex<BTreeMap<String, Entry>>,
+    /// The result of the last check of each missing volume or path.
+    pub(crate) missing: Mutex<BTreeMap<String, String>>,
+    locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// Why the file could not be read, until somebody deletes it.
+    damage: Mutex<Option<String>>,
+}
+
+impl KnownData {
+    pub(crate) fn load(data_dir: &Path) -> Self {
+        let file = data_dir.join(FILE);
+        let read = if_exists(fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?)));
+        let damage = Mutex::new(read.as_ref().err().map(ToString::to_string));
+        let entries: BTreeMap<String, Entry> = read.ok().flatten().unwrap_or_default();
+        let (saved, entries) = (Mutex::new(entries.clone()), Mutex::new(entries));
+        Self { file, entries, saved, missing: Mutex::default(), locks: Mutex::default(), damage }
+    }
+
+    /// Fails while the file is damaged: without it, missing data would count as new. Blocks.
+    pub(crate) fn check_file(&self) -> io::Result<()> {
+        let mut damage = lock(&self.damage);
+        damage.take_if(|_| matches!(self.file.try_exists(), Ok(false)));
+        damage.as_ref().map_or(Ok(()), |cause| {
+            let file = self.file.display();
+            Err(io::Error::other(format!(
+                "cannot read `{file}` ({cause}); check that all disks are mounted, then delete that file"
+            )))
+        })
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<String, Entry> {
+        lock(&self.entries).clone()
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Entry> {
+        lock(&self.entries).get(name).cloned()
+    }
+
+    /// Keeps other checks and changes away from one entry, while those on other disks go on.
+    pub(crate) async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
+        let own = {
+            let mut all = lock(&self.locks);
+            all.retain(|_, one| Arc::strong_count(one) > 1);
+            Arc::clone(all.entry(name.to_owned()).or_default())
+        };
+        own.lock_owned().await
+    }
+
+    /// Changes the list. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If the file is damaged, or cannot be written. In the second case the change applies, and is saved with the next one.
+    pub(crate) fn update(
+        &self,
+        change: impl FnOnce(&mut BTreeMap<String, Entry>),
+    ) -> io::Result<()> {
+        self.check_file()?;
+        let mut saved = lock(&self.saved);
+        change(&mut lock(&self.entries));
+        let entries = self.all();
+        if entries != *saved {
+            let text = serde_json::to_vec(&entries)?;
+            write_private(&self.file.with_extension("new"), &self.file, &text)?;
+            *saved = entries;
+        }
+        Ok(())
+    }
+
+    /// Returns the disk that would hold a path, if this host has data on it and it is not mounted. Blocks.
+    pub(crate) fn unmounted_disk(&self, path: &str) -> io::Result<Option<String>> {
+        let entries = lock(&self.entries);
+        let disks = entries.values().filter_map(|entry| Some(&entry.identity.as_ref()?.disk));
+        let above: Vec<String> = disks.filter(|disk| is_within(path, disk)).cloned().collect();
+        drop(entries);
+        let mounts = fs::read_to_string(MOUNT_TABLE)?;
+        Ok(above.into_iter().find(|disk| !is_mounted(disk, &mounts)))
+    }
+}

@@ -1,0 +1,246 @@
+//! Checks volumes and paths against the list of known data, and keeps that list up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::disk::{blocking, lock};
+use crate::identity::{Absence, Identity, has_files};
+use crate::known_data::{Entry, KnownData};
+use crate::storage::{Storage, StorageError};
+use muster_docker::{EngineError, Labelled};
+use muster_logic::volumes::missing::{Need, Users, describe};
+use muster_model::{is_path_name, is_within};
+
+/// The occasion for [`Storage::review`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    /// A container is about to start. If it can write, the sequence number is raised.
+    Start,
+    /// A container has the data mounted, so what is there can be recorded if nothing is known.
+    InUse,
+    /// No container has mounted it yet.
+    Unused,
+}
+
+impl Storage {
+    /// Returns why a volume or path is missing, if it is. Changes nothing.
+    pub async fn absence(&self, name: &str) -> Result<Option<Absence>, StorageError> {
+        let _guard = self.known.lock(name).await;
+        self.look_for(name).await
+    }
+
+    /// Fails if a volume or folder is missing, or something that services mount in it. Call it before reading the data.
+    pub async fn verify(&self, name: &str) -> Result<(), String> {
+        if let Some(absence) = self.absence(name).await.map_err(|error| error.sentence())? {
+            return Err(describe(name, &absence.to_string()));
+        }
+        let mut inner = self.missing().into_iter();
+        let inner = inner.find(|(inner, _)| inner != name && is_within(inner, name));
+        inner.map_or(Ok(()), |(inner, reason)| Err(describe(&inner, &reason)))
+    }
+
+    /// Checks data that replicas need, and records the result. Returns why it is missing.
+    pub async fn review(
+        &self,
+        name: &str,
+        need: &Need,
+        occasion: Occasion,
+    ) -> Result<Option<String>, StorageError> {
+        let _guard = self.known.lock(name).await;
+        let entry = self.known.get(name);
+        let identity = entry.as_ref().and_then(|entry| entry.identity.clone());
+        let is_awaited = entry.as_ref().is_some_and(|entry| entry.is_awaited);
+        let is_unchanged = occasion != Occasion::Start
+            && !is_awaited
+            && !self.missing().contains_key(name)
+            && entry
+                .is_some_and(|entry| need.users.keys().all(|app| entry.users.contains_key(app)));
+        if let Some(known) = identity.clone().filter(|_| is_unchanged)
+            && self.on_known(name, move |_| Ok(known.is_in_place())).await?
+        {
+            return Ok(None);
+        }
+        let absence = match self.look_for(name).await? {
+            // No fault of a disk puts other files there, so a person has.
+            Some(Absence::Replaced(_)) if !is_awaited => None,
+            absence => absence,
+        };
+        if let Some(absence) = absence {
+            let reason = absence.to_string();
+            if lock(&self.known.missing).insert(name.to_owned(), reason.clone()).is_none() {
+                tracing::error!("`{name}` {reason}");
+            }
+            let is_awaited = need.is_active && need.writes;
+            self.change(name, move |entry| entry.is_awaited |= is_awaited).await;
+            return Ok(Some(reason));
+        }
+        if identity.is_some() || occasion != Occasion::Unused && !need.users.is_empty() {
+            self.record(name, need.writes, need.users.clone()).await?;
+        }
+        lock(&self.known.missing).remove(name);
+        Ok(None)
+    }
+
+    /// Accepts what muster has just put in the place of a volume or folder, for example in a move or a restore.
+    pub async fn adopt(&self, name: &str) -> Result<(), StorageError> {
+        let _guard = self.known.lock(name).await;
+        self.drop_entries(name, false).await;
+        self.record(name, true, Users::new()).await
+    }
+
+    /// Records the disk with a folder of muster's own.
+    pub(crate) async fn note_disk(&self, path: &str) -> Result<(), StorageError> {
+        let _guard = self.known.lock(path).await;
+        self.record(path, false, Users::new()).await
+    }
+
+    /// Raises the sequence number of data that is about to be copied, so that no older state of its disk can overwrite
+    /// that copy.
+    pub async fn advance(&self, name: &str) -> Result<(), StorageError> {
+        let _guard = self.known.lock(name).await;
+        let identity = self.known.get(name).and_then(|entry| entry.identity);
+        if identity.is_some_and(|known| known.mark.is_labelled())
+            && self.look_for(name).await?.is_none()
+        {
+            self.record(name, true, Users::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives up data that is missing, so that whatever is in its place counts as new. Deletes nothing.
+    pub async fn forget(&self, name: &str) -> Result<(), StorageError> {
+        let (_guard, key) = (self.known.lock(name).await, name.to_owned());
+        let start_over = move |all: &mut BTreeMap<String, Entry>| {
+            let Entry { labels, users, .. } = all.remove(&key).unwrap_or_else(Entry::new);
+            all.insert(key, Entry { labels, users, ..Entry::new() });
+        };
+        self.on_known(name, move |known| known.update(start_over)).await?;
+        lock(&self.known.missing).remove(name);
+        Ok(())
+    }
+
+    /// Takes data off the list that no longer belongs on this host, and what was mounted from inside it.
+    pub async fn unlist(&self, name: &str) {
+        let _guard = self.known.lock(name).await;
+        self.drop_entries(name, true).await;
+    }
+
+    /// Returns the id of a volume or path that this host has used.
+    pub fn id_of(&self, name: &str) -> Option<u64> {
+        self.known.get(name).map(|entry| entry.id)
+    }
+
+    /// Returns the data that this host has used, each with its apps, and whether a user has given it up.
+    pub fn known(&self) -> BTreeMap<String, (Users, bool)> {
+        let all = self.known.all().into_iter();
+        all.map(|(name, entry)| (name, (entry.users, entry.identity.is_none()))).collect()
+    }
+
+    /// Returns [`Storage::volumes`] and those that Docker has lost, which still belong to this host and to their apps.
+    pub async fn owned_volumes(&self) -> Result<Vec<Labelled>, EngineError> {
+        let mut all = self.volumes().await?;
+        let mut known = self.known.all();
+        known.retain(|name, _| all.iter().all(|volume| volume.name != *name));
+        let lost = known.into_iter().filter_map(|(name, entry)| Some((name, entry.labels?)));
+        all.extend(lost.map(|(name, (app, key))| Labelled { name, app, key }));
+        Ok(all)
+    }
+
+    /// Returns what [`Storage::review`] has found missing, with the reasons.
+    pub fn missing(&self) -> BTreeMap<String, String> {
+        lock(&self.known.missing).clone()
+    }
+
+    /// Stops reporting missing data other than this.
+    pub fn retain_missing(&self, needed: &BTreeSet<&String>) {
+        lock(&self.known.missing).retain(|name, _| needed.contains(name));
+    }
+
+    /// Saves a change of the list that could not be written before.
+    pub async fn save_known(&self) {
+        self.update(|_| {}).await;
+    }
+
+    async fn look_for(&self, name: &str) -> Result<Option<Absence>, StorageError> {
+        self.on_known(name, KnownData::check_file).await?;
+        let Some(entry) = self.known.get(name) else {
+            let path = name.to_owned();
+            let awaited = move |known: &KnownData| match known.unmounted_disk(&path)? {
+                Some(disk) if !has_files(path.as_ref())? => Ok(Some(Absence::AwaitsDisk(disk))),
+                Some(_) | None => Ok(None),
+            };
+            return if is_path_name(name) { self.on_known(name, awaited).await } else { Ok(None) };
+        };
+        let Some(identity) = entry.identity else { return Ok(None) };
+        let path = self.path_of(name).await?;
+        self.on_known(name, move |_| Ok(identity.verify(path.as_deref()).err())).await
+    }
+
+    /// Returns where the files of a path or a plain volume are.
+    async fn path_of(&self, name: &str) -> Result<Option<PathBuf>, StorageError> {
+        if is_path_name(name) {
+            return Ok(Some(name.into()));
+        }
+        Ok(self.volume(name).await?.and_then(|volume| volume.plain_folder()))
+    }
+
+    /// Makes what is on the disk the known state of some data.
+    async fn record(&self, name: &str, advance: bool, users: Users) -> Result<(), StorageError> {
+        let Some(path) = self.path_of(name).await? else { return Ok(()) };
+        let found = self.on_known(name, move |_| Identity::take(&path, advance)).await?;
+        let is_new = self.known.get(name).is_none_or(|entry| entry.identity.is_none());
+        let mut labels = None;
+        if is_new && found.is_some() && !is_path_name(name) {
+            let own = self.volumes().await?.into_iter().find(|volume| volume.name == name);
+            labels = own.map(|Labelled { app, key, .. }| (app, key));
+        }
+        let key = name.to_owned();
+        let record = move |all: &mut BTreeMap<String, Entry>| {
+            if found.is_some() || all.contains_key(&key) {
+                let entry = all.entry(key).or_insert_with(Entry::new);
+                (entry.identity, entry.is_awaited) = (found, false);
+                entry.labels = labels.or(entry.labels.take());
+                entry.users.extend(users);
+            }
+        };
+        self.update(record).await;
+        Ok(())
+    }
+
+    async fn drop_entries(&self, name: &str, with_own: bool) {
+        let top = name.to_owned();
+        let retain = move |all: &mut BTreeMap<String, Entry>| {
+            all.retain(|one, _| !is_within(one, &top) || *one == top && !with_own);
+        };
+        self.update(retain).await;
+        lock(&self.known.missing).retain(|one, _| !is_within(one, name));
+    }
+
+    async fn change(&self, name: &str, change: impl FnOnce(&mut Entry) + Send + 'static) {
+        let key = name.to_owned();
+        self.update(move |all| all.get_mut(&key).map_or((), change)).await;
+    }
+
+    /// Changes the list. Services must start even if the disk with it is full, so a failure is only logged.
+    async fn update(&self, change: impl FnOnce(&mut BTreeMap<String, Entry>) + Send + 'static) {
+        let known = Arc::clone(&self.known);
+        if let Err(error) = blocking(move || known.update(change)).await {
+            tracing::debug!(%error, "cannot save the list of known data yet");
+        }
+    }
+
+    async fn on_known<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&KnownData) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let known = Arc::clone(&self.known);
+        let result = blocking(move || work(&known)).await;
+        result.map_err(|cause| StorageError::Folder { path: name.to_owned(), cause })
+    }
+}
+
+#[cfg(test)]
+mod tests;

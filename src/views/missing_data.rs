@@ -1,0 +1,50 @@
+//! Data that hosts cannot find, and what users can do about it. Pure.
+
+use muster_api::{Finding, MissingData, ReplicaView};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::missing::{blocker, describe, remedy};
+use muster_logic::volumes::standby::{groups, successor};
+use muster_model::{Assignment, Liveness, SealedRevision};
+
+/// Returns what the live hosts are missing.
+pub fn all(view: &ClusterView<'_>) -> Vec<MissingData> {
+    let live = view.hosts.values().filter(|host| host.liveness != Liveness::Dead);
+    let all = live.flat_map(|host| {
+        host.facts.missing_data.iter().map(|(name, reason)| MissingData {
+            host: host.facts.name.clone(),
+            name: name.clone(),
+            reason: reason.clone(),
+        })
+    });
+    all.collect()
+}
+
+/// Returns the same for `doctor`.
+pub fn findings(view: &ClusterView<'_>) -> Vec<Finding> {
+    let finding = |MissingData { host, name, reason }: MissingData| {
+        Finding::problem("data", format!("`{name}` {reason}"), remedy(&name)).on(&host)
+    };
+    all(view).into_iter().map(finding).collect()
+}
+
+/// Explains why a replica does not run, if its data is missing.
+pub(super) fn annotate(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    assignment: &Assignment,
+    shown: &mut ReplicaView,
+) {
+    let from = &assignment.host;
+    let found = blocker(view, assignment).filter(|_| view.liveness(from) != Liveness::Dead);
+    let Some((name, reason)) = found else { return };
+    let group = groups(revision).into_iter().find(|group| group.contains(name));
+    let copy = group.and_then(|group| {
+        let source = (from, group.last_takeover(view));
+        let (host, _) = successor(view, (revision, &group), source, None)?;
+        let (host, volume) = (view.host_name(host), group.name());
+        Some(format!("; `muster volume promote {volume}` fails over to the copy on `{host}`"))
+    });
+    shown.reason = Some(describe(name, reason) + &copy.unwrap_or_default());
+    shown.missing_data = Some(name.clone());
+    shown.stuck = revision.hold(&assignment.replica.service).is_none();
+}

@@ -1,0 +1,264 @@
+//! Disks that are missing, late, full, wiped or rolled back. No service starts on other data than its own, and no good
+//! copy is lost.
+
+use std::path::Path;
+
+use crate::support::{Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
+use crate::volumes::snapshots::{RESTIC, weaken_key};
+
+const POOL: &str = "/srv/pool";
+const EVERY: &str = "x-standby: {every: 10s}";
+const AUTO: &str = "x-standby: {every: 10s, failover: auto}";
+
+/// An app with one service, which is named like it.
+struct App<'c> {
+    cluster: &'c Cluster,
+    name: &'static str,
+}
+
+impl<'c> App<'c> {
+    /// Starts an app on h1 that mounts `./data` with further `options`, and writes the file `one`.
+    fn with_folder(cluster: &'c Cluster, name: &'static str, options: &str, more: &str) -> Self {
+        Self::start(
+            cluster,
+            name,
+            &format!(
+                "{{type: bind, source: ./data, target: /data, bind: {{create_host_path: true}}, {options}}}"
+            ),
+            more,
+        )
+    }
+
+    /// `more` is appended to the service.
+    fn start(cluster: &'c Cluster, name: &'static str, mount: &str, more: &str) -> Self {
+        let app = Self { cluster, name };
+        let file = format!(
+            "services:\n  {name}:\n    image: busybox:1\n    command: sleep 1d\n    stop_signal: SIGKILL\n    \
+             volumes: [{mount}]\n{more}"
+        );
+        let source = cluster.compose(name, &file);
+        let up = format!("cp -r {} {POOL} && cd {POOL}/{name} && MUSTER up", source.display());
+        sh(cluster, "h1", &up).success();
+        app.write("h1", "one");
+        app
+    }
+
+    fn write(&self, host: &str, file: &str) {
+        self.cluster.docker_exec(
+            host,
+            self.name,
+            &format!("echo {file} >/data/{file} && sync -f /data"),
+        );
+    }
+
+    /// Checks the files of the first container that runs on a host.
+    #[track_caller]
+    fn assert_runs(&self, host: &str, files: &str) {
+        wait_for(&format!("`{}` runs on {host}", self.name), LONG_TIMEOUT, || {
+            !self.cluster.containers(host, self.name).is_empty()
+        });
+        assert_eq!(self.cluster.docker_exec(host, self.name, "ls /data | xargs"), files);
+    }
+
+    /// Waits until `ps` gives a reason, and no container runs on h1.
+    #[track_caller]
+    fn await_waiting(&self, reason: &str) {
+        wait_for(&format!("`{}` waits: {reason}", self.name), SHORT_TIMEOUT, || {
+            self.reason("h1").contains(reason)
+                && self.cluster.containers("h1", self.name).is_empty()
+        });
+    }
+
+    fn reason(&self, host: &str) -> String {
+        let replicas = self.cluster.ps(host, self.name).into_iter().flat_map(|app| app.replicas);
+        replicas.filter_map(|replica| replica.reason).collect()
+    }
+
+    /// Waits until a host has a complete copy with a file.
+    #[track_caller]
+    fn await_copy(&self, host: &str, file: &str) {
+        let (name, volumes) = (self.name, "/var/lib/docker/volumes");
+        let find = format!(
+            "ls {POOL}/{name}/.data.standby-*/{file} || ls {volumes}/{name}_data.standby/_data/*/{file}"
+        );
+        wait_for(&format!("{host} has `{file}` of `{name}`"), LONG_TIMEOUT, || {
+            sh(self.cluster, host, &find).code == 0
+        });
+        // The file may be there before the update is complete.
+        let n_updates = || {
+            let log = self.cluster.output_of(host, "agent");
+            log.lines().filter(|line| line.contains("updated a") && line.contains(name)).count()
+        };
+        let before = n_updates();
+        wait_for("the update is complete", LONG_TIMEOUT, || n_updates() > before);
+    }
+}
+
+fn sh(cluster: &Cluster, host: &str, line: &str) -> CommandOutput {
+    cluster.shell(host, Path::new("/srv"), line)
+}
+
+fn disk(cluster: &Cluster, host: &str, action: &str) {
+    cluster.control(&["disk", host, POOL, action]);
+}
+
+/// Returns a cluster whose hosts each have a disk at [`POOL`].
+fn with_disks(n_hosts: usize, images: &[&str]) -> Cluster {
+    let cluster = Cluster::with_images(n_hosts, images);
+    cluster.hosts().iter().for_each(|host| disk(&cluster, host, "add"));
+    cluster
+}
+
+/// Cuts the power of a host, and boots it after something has happened to its disk.
+fn reboot(cluster: &Cluster, host: &str, action: &str) {
+    cluster.control(&["kill", host]);
+    disk(cluster, host, action);
+    cluster.boot(host);
+}
+
+#[track_caller]
+fn await_output(cluster: &Cluster, host: &str, line: &str, text: &str) {
+    wait_for(&format!("`{line}` says `{text}`"), LONG_TIMEOUT, || {
+        sh(cluster, host, line).stdout.contains(text)
+    });
+}
+
+#[test]
+fn services_wait_for_their_disk_and_backups_fail_without_it() {
+    let cluster = &with_disks(1, &["busybox:1", RESTIC]);
+    let photos = App::start(cluster, "photos", "./data:/data", "");
+    let other = App::start(cluster, "other", "data:/data", "volumes: {data: }");
+    let nas = cluster.folder("backups");
+    let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
+    cluster.shell("h1", &nas, set).success();
+    weaken_key(cluster, &nas, "nas");
+    sh(cluster, "h1", "MUSTER backup run && echo lost >pool/photos/data/unsynced").success();
+
+    reboot(cluster, "h1", "unplug");
+    other.assert_runs("h1", "one");
+    photos.await_waiting("its disk `/srv/pool` is not mounted");
+    sh(cluster, "h1", "MUSTER backup run").assert_exit(3, "has disappeared");
+    sh(cluster, "h1", "MUSTER restore -y photos").assert_exit(3, "is not mounted");
+    assert!(sh(cluster, "h1", "MUSTER doctor").stdout.contains("/srv/pool/photos/data"));
+    let second = "services: {new: {image: 'busybox:1', volumes: ['/srv/pool/new:/data']}}";
+    let up = cluster.shell("h1", &cluster.compose("new", second), "MUSTER up");
+    up.assert_exit(3, "belongs on the disk `/srv/pool`");
+    assert_eq!(sh(cluster, "h1", "MUSTER down -p new && ls pool").success(), "");
+    disk(cluster, "h1", "plug");
+    photos.assert_runs("h1", "one");
+
+    disk(cluster, "h1", "unplug");
+    photos.await_waiting("is not mounted");
+    disk(cluster, "h1", "wipe");
+    disk(cluster, "h1", "plug");
+    // `./data` is the same data at another path.
+    let moved =
+        format!("cp -r {} . && cd photos && MUSTER up --yes", cluster.folder("photos").display());
+    sh(cluster, "h1", "MUSTER restore -y photos").success();
+    photos.assert_runs("h1", "one");
+    sh(cluster, "h1", &format!("{moved} && MUSTER restore -y")).success();
+    assert_eq!(sh(cluster, "h1", "ls photos/data").success(), "one");
+
+    let deleted = sh(cluster, "h1", "cd photos && MUSTER down && rm -r data && MUSTER up");
+    deleted.assert_exit(3, "`muster volume forget /srv/photos/data`");
+    sh(cluster, "h1", "cd photos && MUSTER volume forget -y ./data && MUSTER up").success();
+    photos.assert_runs("h1", "");
+    sh(cluster, "h1", "MUSTER volume forget -y photos/data").assert_exit(1, "no host is missing");
+    sh(cluster, "h1", "cd photos && MUSTER down -v && rm -r data && MUSTER up").success();
+
+    sh(cluster, "h1", "mkdir -p dataset/data").success();
+    cluster.control(&["disk", "h1", "/srv/dataset/data", "add"]);
+    let up = "cd dataset && cp ../photos/compose.yaml . && MUSTER up && MUSTER backup run";
+    sh(cluster, "h1", up).assert_exit(3, "it is a mount point");
+    let exclude = "MUSTER volume protect -y --off --exclude /srv/dataset/data && MUSTER backup run";
+    sh(cluster, "h1", exclude).success();
+}
+
+#[test]
+fn lost_originals_never_empty_their_copies() {
+    let cluster = &Cluster::with_images(2, &["busybox:1"]);
+    // As Docker leaves it after a boot without the disk.
+    sh(cluster, "h1", "mkdir -p pool/below/data && MUSTER node drain h2").success();
+    disk(cluster, "h1", "add");
+    let below = App::with_folder(cluster, "below", EVERY, "");
+    let named =
+        App::start(cluster, "named", "data:/data", &format!("volumes: {{data: {{{EVERY}}}}}"));
+    sh(cluster, "h1", "MUSTER node activate h2").success();
+    below.await_copy("h2", "one");
+    disk(cluster, "h1", "save");
+    below.write("h1", "two");
+    below.await_copy("h2", "two");
+    named.await_copy("h2", "one");
+
+    cluster.control(&["kill", "h1"]);
+    disk(cluster, "h1", "unplug");
+    cluster.control(&["disk", "h1", "/var/lib/docker", "add"]);
+    cluster.boot("h1");
+    below.await_waiting("is not mounted");
+    named.await_waiting("`muster volume promote named_data` fails over to the copy on `h2`");
+    sh(cluster, "h1", "MUSTER volume promote -y named_data").success();
+    named.assert_runs("h2", "one");
+    disk(cluster, "h1", "revert");
+    disk(cluster, "h1", "plug");
+    below.await_waiting("has been rolled back to an older state");
+
+    sh(cluster, "h1", "MUSTER volume forget -y pool/below/data").success();
+    below.assert_runs("h1", "one");
+    await_output(cluster, "h2", "cat pool/below/data.old-*/two", "two");
+    named.await_copy("h1", "one");
+    cluster.docker_exec("h2", "named", "rm /data/one");
+    await_output(cluster, "h1", "cat /var/lib/docker/volumes/named_data.old-*/_data/one", "one");
+}
+
+#[test]
+fn copy_follows_its_disk_and_takes_over_from_a_missing_one() {
+    let cluster = &with_disks(3, &["busybox:1"]);
+    let not_h3 = "    deploy: {placement: {constraints: [node.hostname != h3]}}";
+    let late = App::with_folder(cluster, "late", AUTO, not_h3);
+    late.await_copy("h2", "one");
+    disk(cluster, "h2", "save");
+
+    reboot(cluster, "h2", "unplug");
+    late.write("h1", "two");
+    await_output(cluster, "h1", "MUSTER node whatif h1", "no usable copy");
+    assert_eq!(sh(cluster, "h2", "ls -A pool").success(), "");
+    disk(cluster, "h2", "plug");
+    late.await_copy("h2", "two");
+    // The copy's journal is on another disk, and knows nothing of this.
+    disk(cluster, "h2", "unplug");
+    disk(cluster, "h2", "revert");
+    disk(cluster, "h2", "plug");
+    late.write("h1", "three");
+    late.await_copy("h2", "three");
+
+    disk(cluster, "h1", "unplug");
+    late.assert_runs("h2", "one three two");
+    disk(cluster, "h1", "plug");
+    await_output(cluster, "h1", "cat pool/late/data.old-*/three", "three");
+    late.await_copy("h1", "three");
+    assert!(cluster.containers("h1", "late").is_empty());
+}
+
+#[test]
+fn copy_leaves_a_full_disk_and_survives_a_move_whose_source_dies() {
+    let cluster = &with_disks(3, &["busybox:1"]);
+    let stop_slowly = "    stop_grace_period: 5m\n    pre_stop: [{command: sleep 5m}]";
+    let full = App::with_folder(cluster, "full", AUTO, stop_slowly);
+    let has_copy = |host: &&str| sh(cluster, host, "ls pool/full/.data.standby-*/one").code == 0;
+    wait_for("there is a copy", LONG_TIMEOUT, || ["h2", "h3"].iter().any(has_copy));
+    let [first, second] = if has_copy(&"h2") { ["h2", "h3"] } else { ["h3", "h2"] };
+    full.await_copy(first, "one");
+    disk(cluster, first, "fill");
+    cluster.docker_exec("h1", "full", "head -c 3000000 /dev/urandom >/data/two");
+    full.await_copy(second, "two");
+    wait_for("the old copy is removed", LONG_TIMEOUT, || !has_copy(&first));
+
+    disk(cluster, first, "free");
+    sh(cluster, "h1", &format!("MUSTER volume mv --timeout 1s pool/full/data {first}"));
+    await_output(cluster, second, "MUSTER ps -p full", "stopping");
+    cluster.control(&["kill", "h1"]);
+    full.assert_runs(second, "one two");
+    cluster.boot("h1");
+    await_output(cluster, "h1", "readlink pool/full/data", &format!("moved-to-{second}"));
+    sh(cluster, second, "MUSTER volume protect -y --timeout 2m").success();
+}
