@@ -135,9 +135,14 @@ impl<'a> Planner<'a> {
             return false;
         }
         let is_left = |(data, host): &(String, HostId)| {
-            let takeover = self.takeovers.get(data);
-            *host != assignment.host
-                && takeover.is_some_and(|takeover| takeover.supersedes(&assignment.host))
+            let is_passed_over = |takeover: &Takeover| {
+                // It has cancelled a move to that host.
+                let never_arrives = !takeover.moved
+                    && takeover.host == *host
+                    && !self.view.has_volume(&assignment.host, data);
+                never_arrives || takeover.supersedes(&assignment.host)
+            };
+            *host != assignment.host && self.takeovers.get(data).is_some_and(is_passed_over)
                 || self.moved_to(data, &assignment.host).is_some()
         };
         let pins = self.pins_for(&assignment.replica, target);

@@ -131,7 +131,8 @@ fn copy_takes_over_from_the_dead_source_of_a_move() {
     (db.placement.data_host, db.placement.data_from) = (Some(host(2)), Some(host(3)));
     cluster.add_volume(2, "shop_data.incoming");
     cluster.submit(moved);
-    assert_eq!(cluster.plan().unwrap().pins["shop_data"], host(2));
+    let moving = cluster.plan().unwrap();
+    assert!(moving.assignments.iter().any(|one| one.host == host(2)), "{moving:?}");
     assert!(!takes_over(&cluster, Some(&host(1))));
 
     cluster.kill(3);
