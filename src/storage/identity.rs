@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::inspect::inspect_volume;
-use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_points, share};
+use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_points, read_only_disks, share};
 use muster_model::is_within;
 use muster_sync::{Likeness, Mark, if_exists};
 
@@ -21,6 +21,8 @@ pub(crate) struct Identity {
     pub(crate) disk: String,
     /// The creation time of that file system's root, which tells it from another one on the same mount point.
     formatted: Option<(i64, u32)>,
+    /// Whether that file system accepted writes.
+    pub(crate) was_writable: bool,
 }
 
 /// Why data counts as missing. Each message completes a sentence that begins with its name.
@@ -44,6 +46,12 @@ pub enum Absence {
     /// This disk has an earlier state of it.
     #[error("has been rolled back to an older state on the disk `{0}`")]
     Older(String),
+    /// A copy is in its place on this disk, while a container still writes to the original.
+    #[error("has been replaced by a copy on the disk `{0}`")]
+    Copied(String),
+    /// It is there, but this disk has stopped accepting writes.
+    #[error("cannot be written: its disk `{0}` has become read-only")]
+    ReadOnly(String),
     /// This disk fails with this error.
     #[error("cannot be read from the disk `{0}`: {1}")]
     Unreadable(String, String),
@@ -53,8 +61,15 @@ impl Absence {
     /// Returns true if there is no working disk in its place, so that nothing may be written there.
     pub fn lacks_disk(&self) -> bool {
         match self {
-            Self::NotMounted(_) | Self::AwaitsDisk(_) | Self::Unreadable(..) => true,
-            Self::Gone(_) | Self::Replaced(_) | Self::OtherDisk(_) | Self::Older(_) => false,
+            Self::NotMounted(_)
+            | Self::AwaitsDisk(_)
+            | Self::ReadOnly(_)
+            | Self::Unreadable(..) => true,
+            Self::Gone(_)
+            | Self::Replaced(_)
+            | Self::Copied(_)
+            | Self::OtherDisk(_)
+            | Self::Older(_) => false,
         }
     }
 }
@@ -74,12 +89,21 @@ impl Identity {
         }
         let mark = if advance { Mark::advance(path) } else { Mark::read(path) }?;
         let (disk, formatted) = disk_of(&real, &mounts)?;
-        Ok(Some(Self { path: path.to_owned(), mark, disk, formatted }))
+        let was_writable = read_only_disks(&mounts).all(|at| at != disk);
+        Ok(Some(Self { path: path.to_owned(), mark, disk, formatted, was_writable }))
     }
 
     /// Returns true if the data is where it was. Costs two system calls.
     pub(crate) fn is_in_place(&self) -> bool {
-        Mark::read(&self.path).is_ok_and(|found| self.mark.compare(&found) == Likeness::Same)
+        Mark::read(&self.path).is_ok_and(|found| {
+            self.mark.compare(&found) == Likeness::Same && !self.mark.is_recreated(&found)
+        })
+    }
+
+    /// Returns true if another folder is at the path than a running container has mounted.
+    pub(crate) fn is_swapped(&self) -> bool {
+        self.path.is_dir()
+            && Mark::read(&self.path).is_ok_and(|found| self.mark.is_recreated(&found))
     }
 
     /// Looks for the data at its current path. That is `None` for a volume that Docker no longer has.
@@ -100,7 +124,10 @@ impl Identity {
         let likeness = found.map(|found| self.mark.compare(&found));
         let disk = self.disk.clone();
         let absence = match (likeness, real) {
-            (Some(Likeness::Same), _) => return Ok(None),
+            (Some(Likeness::Same), _) => {
+                let has_failed = self.was_writable && read_only_disks(&mounts).any(|at| at == disk);
+                return Ok(has_failed.then_some(Absence::ReadOnly(disk)));
+            }
             _ if !is_mounted(&disk, &mounts) => Absence::NotMounted(disk),
             (Some(Likeness::Older), _) => Absence::Older(disk),
             (_, None) => Absence::Gone(disk),

@@ -109,6 +109,7 @@ impl Walk {
             fingerprint: self.complete.then(|| sha256_hex(self.lines.as_bytes())),
             changed: changed.map(|at| WallSeconds(at.as_secs())),
             shared: false,
+            missing: false,
         })
     }
 

@@ -1,7 +1,7 @@
 //! The volumes and paths that this host has used, each with the identity that it had then. Data that is on this list and
 //! not on the disk is missing, not new.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::disk::lock;
 use crate::identity::{Identity, is_mounted};
 use crate::mounts::MOUNT_TABLE;
 use muster_logic::volumes::missing::Users;
-use muster_model::is_within;
+use muster_model::{DataLoss, is_within};
 use muster_swarm::write_private;
 use muster_sync::if_exists;
 
@@ -49,7 +49,9 @@ pub(crate) struct KnownData {
     /// What the file contains. Also serializes writes.
     saved: Mutex<BTreeMap<String, Entry>>,
     /// The result of the last check of each missing volume or path.
-    pub(crate) missing: Mutex<BTreeMap<String, String>>,
+    pub(crate) missing: Mutex<BTreeMap<String, DataLoss>>,
+    /// The disks that were read-only at the start of the current round of checks.
+    pub(crate) read_only: Mutex<BTreeSet<String>>,
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
     /// Why the file could not be read, until somebody deletes it.
     damage: Mutex<Option<String>>,
@@ -62,7 +64,8 @@ impl KnownData {
         let damage = Mutex::new(read.as_ref().err().map(ToString::to_string));
         let entries: BTreeMap<String, Entry> = read.ok().flatten().unwrap_or_default();
         let (saved, entries) = (Mutex::new(entries.clone()), Mutex::new(entries));
-        Self { file, entries, saved, missing: Mutex::default(), locks: Mutex::default(), damage }
+        let (missing, read_only, locks) = Default::default();
+        Self { file, entries, saved, missing, read_only, locks, damage }
     }
 
     /// Fails while the file is damaged: without it, missing data would count as new. Blocks.

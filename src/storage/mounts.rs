@@ -43,6 +43,16 @@ pub fn is_in_memory(path: &str, mounts: &str) -> bool {
         .is_some_and(|found| matches!(&*found.kind, "tmpfs" | "ramfs" | "rootfs"))
 }
 
+/// Returns the mount points of file systems that accept no writes, whatever the options of each mount. After an error,
+/// ext4 has `emergency_ro` since Linux 6.15.
+pub fn read_only_disks(mounts: &str) -> impl Iterator<Item = String> {
+    let is_read_only = |line: &&str| {
+        let options = line.split_once(" - ").and_then(|(_, of_type)| of_type.split(' ').nth(2));
+        options.is_some_and(|all| all.split(',').any(|one| matches!(one, "ro" | "emergency_ro")))
+    };
+    mounts.lines().filter(is_read_only).flat_map(mount_points)
+}
+
 /// Returns the mount option that a share lacks, if its server lets a dead client keep the files that it had open.
 pub fn option_against_leases(path: &str, mounts: &str) -> Option<&'static str> {
     let FileSystem { kind, options, .. } = file_system(path, mounts)?;
@@ -86,6 +96,14 @@ fn unescape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn disk_is_read_only_by_its_own_options() {
+        let mounts = "1 0 8:1 / / ro - ext4 /dev/sda1 rw,errors=remount-ro
+2 1 8:2 / /old rw - ext4 /dev/sda2 ro,errors=remount-ro
+3 1 8:3 / /new rw - ext4 /dev/sda3 rw,errors=remount-ro,emergency_ro";
+        assert_eq!(Vec::from_iter(read_only_disks(mounts)), ["/old", "/new"]);
+    }
 
     #[test]
     fn shares_with_leases_lack_an_option() {

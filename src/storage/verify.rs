@@ -8,18 +8,21 @@ use std::sync::Arc;
 use crate::disk::{blocking, lock};
 use crate::identity::{Absence, Identity, has_files};
 use crate::known_data::{Entry, KnownData};
+use crate::mounts::{MOUNT_TABLE, read_only_disks};
 use crate::storage::{Storage, StorageError};
 use muster_docker::{EngineError, Labelled};
 use muster_logic::volumes::missing::{Need, Users, describe};
-use muster_model::{is_path_name, is_within};
+use muster_model::{DataLoss, is_path_name, is_within};
 
 /// The occasion for [`Storage::review`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Occasion {
     /// A container is about to start. If it can write, the sequence number is raised.
     Start,
-    /// A container has the data mounted, so what is there can be recorded if nothing is known.
+    /// A container has been created with the data, so what is there can be recorded if nothing is known.
     InUse,
+    /// Like `InUse`, and one that can write to it is running. It would not see another folder at the path.
+    Written,
     /// No container has mounted it yet.
     Unused,
 }
@@ -33,12 +36,13 @@ impl Storage {
 
     /// Fails if a volume or folder is missing, or something that services mount in it. Call it before reading the data.
     pub async fn verify(&self, name: &str) -> Result<(), String> {
-        if let Some(absence) = self.absence(name).await.map_err(|error| error.sentence())? {
+        let absence = self.absence(name).await.map_err(|error| error.sentence())?;
+        if let Some(absence) = absence.filter(|absence| !matches!(absence, Absence::ReadOnly(_))) {
             return Err(describe(name, &absence.to_string()));
         }
         let mut inner = self.missing().into_iter();
         let inner = inner.find(|(inner, _)| inner != name && is_within(inner, name));
-        inner.map_or(Ok(()), |(inner, reason)| Err(describe(&inner, &reason)))
+        inner.map_or(Ok(()), |(inner, loss)| Err(describe(&inner, &loss.reason)))
     }
 
     /// Checks data that replicas need, and records the result. Returns why it is missing.
@@ -57,21 +61,27 @@ impl Storage {
             && !self.missing().contains_key(name)
             && entry
                 .is_some_and(|entry| need.users.keys().all(|app| entry.users.contains_key(app)));
-        if let Some(known) = identity.clone().filter(|_| is_unchanged)
+        let may_be_read_only = |known: &Identity| {
+            known.was_writable && lock(&self.known.read_only).contains(&known.disk)
+        };
+        if let Some(known) =
+            identity.clone().filter(|known| is_unchanged && !may_be_read_only(known))
             && self.on_known(name, move |_| Ok(known.is_in_place())).await?
         {
             return Ok(None);
         }
+        let written = identity.clone().filter(|_| occasion == Occasion::Written);
+        let swapped =
+            self.on_known(name, move |_| Ok(written.filter(Identity::is_swapped))).await?;
         let absence = match self.look_for(name).await? {
+            Some(Absence::ReadOnly(_)) if !need.writes => return Ok(None),
             // No fault of a disk puts other files there, so a person has.
-            Some(Absence::Replaced(_)) if !is_awaited => None,
+            Some(Absence::Replaced(_)) if !is_awaited && swapped.is_none() => None,
+            None => swapped.map(|known| Absence::Copied(known.disk)),
             absence => absence,
         };
         if let Some(absence) = absence {
-            let reason = absence.to_string();
-            if lock(&self.known.missing).insert(name.to_owned(), reason.clone()).is_none() {
-                tracing::error!("`{name}` {reason}");
-            }
+            let reason = self.report(name, &absence);
             let is_awaited = need.is_active && need.writes;
             self.change(name, move |entry| entry.is_awaited |= is_awaited).await;
             return Ok(Some(reason));
@@ -81,6 +91,28 @@ impl Storage {
         }
         lock(&self.known.missing).remove(name);
         Ok(None)
+    }
+
+    /// Notes that a person has deleted data that is missing.
+    pub fn mark_deliberate(&self, name: &str) {
+        if let Some(loss) = lock(&self.known.missing).get_mut(name) {
+            loss.is_deliberate = true;
+        }
+    }
+
+    /// Reads which disks are read-only, once for the following calls of [`Storage::review`].
+    pub async fn read_mounts(&self) -> io::Result<()> {
+        let mounts = tokio::fs::read_to_string(MOUNT_TABLE).await?;
+        *lock(&self.known.read_only) = read_only_disks(&mounts).collect();
+        Ok(())
+    }
+
+    /// Returns the mount points of the disks that this host has data on, without those that are missing some.
+    pub fn disks(&self) -> BTreeSet<String> {
+        let (all, missing) = (self.known.all(), self.missing());
+        let disk = |entry: &Entry| Some(entry.identity.as_ref()?.disk.clone());
+        let failed = missing.keys().filter_map(|name| disk(all.get(name)?)).collect();
+        &all.values().filter_map(disk).collect::<BTreeSet<_>>() - &failed
     }
 
     /// Accepts what muster has just put in the place of a volume or folder, for example in a move or a restore.
@@ -149,7 +181,7 @@ impl Storage {
     }
 
     /// Returns what [`Storage::review`] has found missing, with the reasons.
-    pub fn missing(&self) -> BTreeMap<String, String> {
+    pub fn missing(&self) -> BTreeMap<String, DataLoss> {
         lock(&self.known.missing).clone()
     }
 
@@ -161,6 +193,17 @@ impl Storage {
     /// Saves a change of the list that could not be written before.
     pub async fn save_known(&self) {
         self.update(|_| {}).await;
+    }
+
+    /// Lists data as missing. Returns the reason.
+    fn report(&self, name: &str, absence: &Absence) -> String {
+        let (reason, mut missing) = (absence.to_string(), lock(&self.known.missing));
+        if missing.get(name).is_none_or(|loss| loss.reason != reason) {
+            tracing::error!("`{name}` {reason}");
+            let is_deliberate = matches!(absence, Absence::Replaced(_) | Absence::Copied(_));
+            missing.insert(name.to_owned(), DataLoss { reason: reason.clone(), is_deliberate });
+        }
+        reason
     }
 
     async fn look_for(&self, name: &str) -> Result<Option<Absence>, StorageError> {

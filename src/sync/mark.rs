@@ -105,6 +105,11 @@ impl Mark {
         self.label.is_some()
     }
 
+    /// Returns true if the folder that is found now was created at another time. With the same label, it is a copy.
+    pub fn is_recreated(&self, found: &Self) -> bool {
+        self.created.zip(found.created).is_some_and(|(before, now)| before != now)
+    }
+
     /// Compares what is found now with this earlier mark.
     pub fn compare(&self, found: &Self) -> Likeness {
         let is_same = match (self.label, found.label) {

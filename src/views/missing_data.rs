@@ -2,18 +2,18 @@
 
 use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
-use muster_logic::volumes::missing::{blocker, describe, remedy};
-use muster_logic::volumes::standby::{groups, successor};
+use muster_logic::volumes::missing::{blocker, describe, has_failed, remedy};
+use muster_logic::volumes::standby::{automatic_successor, groups, successor};
 use muster_model::{Assignment, Liveness, SealedRevision};
 
 /// Returns what the live hosts are missing.
 pub fn all(view: &ClusterView<'_>) -> Vec<MissingData> {
     let live = view.hosts.values().filter(|host| host.liveness != Liveness::Dead);
     let all = live.flat_map(|host| {
-        host.facts.missing_data.iter().map(|(name, reason)| MissingData {
+        host.facts.missing_data.iter().map(|(name, loss)| MissingData {
             host: host.facts.name.clone(),
             name: name.clone(),
-            reason: reason.clone(),
+            reason: loss.reason.clone(),
         })
     });
     all.collect()
@@ -36,15 +36,22 @@ pub(super) fn annotate(
 ) {
     let from = &assignment.host;
     let found = blocker(view, assignment).filter(|_| view.liveness(from) != Liveness::Dead);
-    let Some((name, reason)) = found else { return };
+    let Some((name, loss)) = found else { return };
     let group = groups(revision).into_iter().find(|group| group.contains(name));
-    let copy = group.and_then(|group| {
-        let source = (from, group.last_takeover(view));
-        let (host, _) = successor(view, (revision, &group), source, None)?;
+    let failover = group.and_then(|group| {
+        let (subject, source) = ((&**revision, &group), (from, group.last_takeover(view)));
+        let (host, _) = successor(view, subject, source, None)?;
         let (host, volume) = (view.host_name(host), group.name());
-        Some(format!("; `muster volume promote {volume}` fails over to the copy on `{host}`"))
+        let promote =
+            format!("`muster volume promote {volume}` fails over to the copy on `{host}`");
+        Some(match automatic_successor(view, subject, source) {
+            _ if !group.rules.auto || !has_failed(view, from, &group) => promote,
+            Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
+            None => format!("{promote}, which is overdue"),
+        })
     });
-    shown.reason = Some(describe(name, reason) + &copy.unwrap_or_default());
+    let reason = failover.map(|failover| format!("{}; {failover}", loss.reason));
+    shown.reason = Some(describe(name, reason.as_ref().unwrap_or(&loss.reason)));
     shown.missing_data = Some(name.clone());
     shown.stuck = revision.hold(&assignment.replica.service).is_none();
 }

@@ -96,8 +96,12 @@ pub(super) fn annotate_standbys(
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
                 replica.reason.get_or_insert_with(|| {
-                    let ago = format_age(wall.0.saturating_sub(takeover.at.0));
-                    format!("failed over from `{from}`, losing the last {age} ({ago} ago)")
+                    // Commands that follow a replica print each change of this text.
+                    let when = match wall.0.saturating_sub(takeover.at.0) {
+                        0..120 => "just now".to_owned(),
+                        seconds => format!("{} ago", format_age(seconds)),
+                    };
+                    format!("failed over from `{from}`, losing the last {age} ({when})")
                 });
             }
         }

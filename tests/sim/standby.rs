@@ -7,7 +7,7 @@ use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::volumes::standby::TAKEOVER_DELAY;
 use muster_logic::volumes::standby::work::{Former, Order, work};
 use muster_logic::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster_model::{Revision, StandbyCopy, StandbyRules, Takeover};
+use muster_model::{DataLoss, Revision, StandbyCopy, StandbyRules, Takeover};
 
 use crate::simulator::apps::shop;
 use crate::simulator::run::Run;
@@ -118,9 +118,19 @@ pub(crate) fn cuts(run: &mut Run) {
 
 /// The disk with the volume goes missing for a while, and the agent may crash or be cut off around its return.
 pub(crate) fn missing_disks(run: &mut Run) {
+    let from = setup(run, true);
+    let deleted = DataLoss { is_deliberate: true, ..DataLoss::new("is gone") };
+    run.world.contents.missing.insert(from, [(VOLUME.to_owned(), deleted)].into());
+    run.world.observe(from);
+    run.wait_millis(30_000, 40_000);
+    assert_eq!(run.world.host_of("db"), None, "data that a user has deleted came back");
+    run.world.contents.missing.clear();
+    run.world.observe(from);
+    run.expect_settled("after the user put the data back");
     for _ in 0..3 {
         let from = setup(run, true);
-        run.world.contents.missing.insert(from, [(VOLUME.to_owned(), "is gone".to_owned())].into());
+        let loss = DataLoss::new("is gone");
+        run.world.contents.missing.insert(from, [(VOLUME.to_owned(), loss)].into());
         run.world.observe(from);
         let absence = run.wait_millis(5_000, 40_000);
         let host = run.world.host_of("db");

@@ -115,6 +115,7 @@ impl Agent {
         findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);
         findings.extend(muster_doctor::judge_resolver(None, &resolver));
         findings.extend(traffic);
+        findings.extend(check_data_disks(self.storage.disks()).await);
         findings.extend(check_witness_mount(cluster).await);
         findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
@@ -132,6 +133,23 @@ impl Agent {
         [muster_doctor::fix(AgentState::Member).await, muster_doctor::open_ports(ports).await]
             .concat()
     }
+}
+
+/// Reports the disks with data that are full, or nearly so.
+async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
+    let check = |disk: String| {
+        let space = muster_doctor::space_of(disk.as_ref())?;
+        let found = format!("{} MiB free for data on `{disk}`", space.free >> 20);
+        let remedy = "free some space; `muster volume ls` lists old data that was set aside";
+        match space.low_watermark() {
+            low if space.free < low / 10 => Some(Finding::problem("data", found, remedy)),
+            low if space.free < low => Some(Finding::warning("data", found, remedy)),
+            _ => None,
+        }
+    };
+    let checked =
+        tokio::task::spawn_blocking(move || disks.into_iter().filter_map(check).collect());
+    checked.await.unwrap_or_default()
 }
 
 /// Warns if the witness is on a share where a dead host can block the other one.

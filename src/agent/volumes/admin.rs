@@ -25,8 +25,8 @@ use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
-use muster_storage::aside;
 use muster_storage::copies::part_of;
+use muster_storage::{Absence, aside};
 use muster_views::protection::move_plan;
 use muster_volume_tasks::Api;
 
@@ -244,12 +244,15 @@ impl Agent {
 
     /// Adds the data that this host cannot find to a listing. Returns why each is missing.
     async fn add_missing(&self, volumes: &mut Vec<LocalVolume>) -> BTreeMap<String, String> {
-        let mut missing = self.storage.missing();
+        let missing = self.storage.missing().into_iter();
+        let mut missing: BTreeMap<_, _> = missing.map(|(name, loss)| (name, loss.reason)).collect();
         let owned = self.storage.owned_volumes().await.into_iter().flatten();
         let owners: BTreeMap<String, String> = owned.map(|one| (one.name, one.app)).collect();
         let is_listed = |name: &String| volumes.iter().any(|volume| volume.name == *name);
-        for name in owners.keys().filter(|name| !is_listed(name)) {
+        for name in owners.keys() {
             let absence = self.storage.absence(name).await.ok().flatten();
+            // Other files may yet be accepted.
+            let absence = absence.filter(|absence| !matches!(absence, Absence::Replaced(_)));
             missing.extend(absence.map(|absence| (name.clone(), absence.to_string())));
         }
         let unlisted = missing.keys().filter(|name| !is_listed(name)).map(|name| LocalVolume {

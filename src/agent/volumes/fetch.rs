@@ -110,7 +110,8 @@ impl Agent {
         }
         cluster.observer.observe().await;
         let found = self.query_data(cluster, [name.to_owned()].into()).await?;
-        let is_on_source = found.get(source).map(|all| all.contains_key(name));
+        let is_on_source =
+            found.get(source).map(|all| all.get(name).is_some_and(|copy| !copy.missing));
         let volume = name.to_owned();
         let query =
             move |core: &Core| is_current_here(&core.view(), &volume, is_on_source == Some(true));

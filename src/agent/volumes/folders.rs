@@ -68,7 +68,7 @@ impl Cluster {
             log(&path, storage.on_folder(&path, release).await.map_err(Failure::from));
         }
         for folder in folders.all() {
-            log(&folder.name, self.remove_if_orphaned(&folder).await);
+            log(&folder.name, self.retire_if_orphaned(&folder).await);
         }
         if before != (folders.all(), folders.blocked()) {
             self.observer.observe().await;
@@ -108,8 +108,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes the standby copy of a folder once the volume of that copy is gone, as after `down -v`.
-    async fn remove_if_orphaned(&self, folder: &Labelled) -> Result<(), Failure> {
+    /// Sets the standby copy of a folder aside once the volume of that copy is gone, as after `down -v`. Nobody checks the
+    /// original then, so this may be the last copy.
+    async fn retire_if_orphaned(&self, folder: &Labelled) -> Result<(), Failure> {
         let Some((copy, path)) = part_of(folder) else { return Ok(()) };
         let (volume, original) = (muster_storage::copies::volume_of(copy), path.to_owned());
         let name = volume.clone();
@@ -120,21 +121,15 @@ impl Cluster {
                     .is_some_and(|host| view.liveness(host) != Liveness::Alive),
             )
         };
-        let Ok(Some(may_be_last)) = self.core.query(query).await else { return Ok(()) };
+        let Ok(Some(is_host_lost)) = self.core.query(query).await else { return Ok(()) };
         let Ok(_guard) = self.mover.try_lock(copy) else { return Ok(()) };
         let lacks_disk = self.storage.on_folder(&folder.name, Folders::missing_disk).await?;
         if lacks_disk.is_some() || self.storage.volume(&volume).await?.is_some() {
             return Ok(());
         }
-        if may_be_last {
-            set_folder_aside(
-                &self.storage,
-                (path, folder.name.clone().into()),
-                Reason::HostLost,
-                self.core.now().wall,
-            )
-            .await?;
-        }
+        let reason = if is_host_lost { Reason::HostLost } else { Reason::AppDown };
+        let part = (path, folder.name.clone().into());
+        set_folder_aside(&self.storage, part, reason, self.core.now().wall).await?;
         Ok(self.storage.remove_volume(&folder.name).await?)
     }
 }

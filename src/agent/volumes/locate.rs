@@ -233,7 +233,7 @@ impl Agent {
             // Missing data must not pass for new, or another host would start over.
             for name in names.iter().filter(|name| self.storage.id_of(name).is_some()) {
                 if self.storage.absence(name).await.is_ok_and(|absence| absence.is_some()) {
-                    copies.insert(name.clone(), DataCopy::default());
+                    copies.insert(name.clone(), DataCopy { missing: true, ..DataCopy::default() });
                 }
             }
             Ok::<_, tokio::task::JoinError>(copies)

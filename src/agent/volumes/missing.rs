@@ -11,10 +11,10 @@ use muster_api::{ApiError, ForgetData, MissingData};
 use muster_logic::core::Core;
 use muster_logic::volumes::folders::has_single_replica;
 use muster_logic::volumes::missing::{
-    Need, describe, is_expected, is_released, local_needs, needs,
+    Need, describe, has_been_down, is_expected, is_released, local_needs, needs,
 };
-use muster_model::{Failure, Generation, ReplicaId, is_within};
-use muster_storage::{Occasion, Storage};
+use muster_model::{ContainerState, Failure, Generation, ReplicaId, is_within};
+use muster_storage::{Absence, Occasion, Storage};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The same in an idle cluster, while nothing is missing.
@@ -64,7 +64,7 @@ pub(crate) async fn check_start(
 ) -> Result<(), Failure> {
     for (name, need) in needs {
         let mut missing = storage.review(name, need, Occasion::Start).await?;
-        if missing.is_some() && start_over_if_released(core, storage, name).await? {
+        if missing.is_some() && handle_deletion(core, storage, name).await? {
             missing = storage.review(name, need, Occasion::Start).await?;
         }
         if let Some(reason) = missing {
@@ -90,20 +90,29 @@ pub(crate) async fn record_new(storage: &Storage, needs: &Needs) {
     }
 }
 
-/// Gives up data that was deleted after `down -v`. Returns true if it did.
-async fn start_over_if_released(
+/// Deals with missing data that a user has deleted while its apps were down. After `down -v`, gives it up and returns
+/// true.
+async fn handle_deletion(
     core: &CoreHandle,
     storage: &Storage,
     name: &str,
 ) -> Result<bool, Failure> {
     let (users, _) = storage.known().remove(name).unwrap_or_default();
-    let is_released = core.query(move |core| is_released(&core.view(), &users)).await;
-    let may_start_over = is_released.map_err(|error| Failure::from(error.message))?
-        && storage.absence(name).await?.is_some_and(|absence| !absence.lacks_disk());
-    if may_start_over {
-        storage.forget(name).await?;
+    let query = move |core: &Core| {
+        let view = core.view();
+        (has_been_down(&view, &users), is_released(&view, &users))
+    };
+    let found = core.query(query).await.map_err(|error| Failure::from(error.message))?;
+    let (true, is_released) = found else { return Ok(false) };
+    match storage.absence(name).await? {
+        Some(absence) if is_released && !absence.lacks_disk() => {
+            storage.forget(name).await?;
+            return Ok(true);
+        }
+        Some(Absence::Gone(_)) => storage.mark_deliberate(name),
+        Some(_) | None => {}
     }
-    Ok(may_start_over)
+    Ok(false)
 }
 
 /// Runs until the agent stops.
@@ -130,20 +139,32 @@ impl Cluster {
         let query = |core: &Core| {
             let (view, seen) = (core.view(), core.machine().seen());
             let assignments = view.plans.values().flat_map(|plan| &plan.assignments);
-            let created = assignments.filter(|one| {
-                one.host == *view.me
-                    && seen.containers.iter().any(|container| {
-                        container.replica == one.replica && container.generation == one.generation
-                    })
-            });
-            let mounted: BTreeSet<String> =
-                created.flat_map(|one| needs(&view, one).into_keys()).collect();
+            let mut mounted = BTreeMap::new();
+            for one in assignments.filter(|one| one.host == *view.me) {
+                let container = seen.containers.iter().find(|container| {
+                    container.replica == one.replica && container.generation == one.generation
+                });
+                let Some(container) = container else { continue };
+                let runs =
+                    matches!(container.state, ContainerState::Running | ContainerState::Paused);
+                for (name, need) in needs(&view, one) {
+                    let occasion = mounted.entry(name).or_insert(Occasion::InUse);
+                    if runs && need.writes {
+                        *occasion = Occasion::Written;
+                    }
+                }
+            }
             (local_needs(&view), mounted)
         };
         let (needs, mounted) = self.core.query(query).await?;
+        if !needs.is_empty()
+            && let Err(error) = self.storage.read_mounts().await
+        {
+            tracing::debug!(%error, "cannot read the mount table");
+        }
         self.storage.retain_missing(&needs.keys().collect());
         for (name, need) in needs.iter().filter(|(name, _)| !self.mover.is_changing(name)) {
-            let occasion = if mounted.contains(name) { Occasion::InUse } else { Occasion::Unused };
+            let occasion = mounted.get(name).copied().unwrap_or(Occasion::Unused);
             if let Err(failure) = self.review(name, need, occasion).await {
                 tracing::debug!(name, reason = failure.reason, "cannot check data");
             }
@@ -158,7 +179,7 @@ impl Cluster {
 
     async fn review(&self, name: &str, need: &Need, occasion: Occasion) -> Result<(), Failure> {
         if self.storage.review(name, need, occasion).await?.is_some() {
-            start_over_if_released(&self.core, &self.storage, name).await?;
+            handle_deletion(&self.core, &self.storage, name).await?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //! command runs, and can be renamed. In a cluster, it may be a volume, a folder of a host, or files of this machine.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::desired::DesiredApp;
 use super::folder_owner::{self, Project};
@@ -9,13 +10,15 @@ use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
 use muster_api::client::Client;
-use muster_model::{ContainerSpec, Intent, Mount, MountSource, Revision, clean_path, is_within};
+use muster_model::{
+    ContainerSpec, Intent, Mount, MountSource, Revision, clean_path, is_path_name, is_within,
+};
 
 /// A mount whose data changes.
 #[derive(Debug, PartialEq, Eq)]
 struct Switch {
     message: String,
-    /// Name in Docker of the volume with the old data, unless a host's folder has it.
+    /// The volume or path with the old data. If no host has it, nothing is left behind.
     volume: Option<String>,
 }
 
@@ -78,8 +81,10 @@ pub(super) async fn describe(
     if last_run.is_none() && has_kept || found.iter().any(|switch| switch.volume.is_some()) {
         let all = client.volumes().await?;
         let views = || all.hosts.iter().flat_map(|host| &host.volumes);
+        // A path has a description while it is missing, as after the project folder was renamed.
+        let present = || views().filter(|it| it.about.is_none() || !is_path_name(&it.volume.name));
         let may_exist =
-            |name: &String| !all.silent.is_empty() || views().any(|it| it.volume.name == *name);
+            |name: &String| !all.silent.is_empty() || present().any(|it| it.volume.name == *name);
         if last_run.is_none() {
             let own = views().filter(|it| it.volume.app.as_ref() == Some(&new.app));
             let kept = own.filter_map(|it| Some((it.volume.name.clone(), it.folder.clone()?)));
@@ -128,7 +133,7 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
     let mut found = Vec::new();
     for (service, deployment) in &new.deployments {
         let Some(before) = old.deployments.get(service) else { continue };
-        for Mount { target, source, .. } in &before.container.mounts {
+        for Mount { target, source, read_only, .. } in &before.container.mounts {
             let next = ProjectPath::at(target, &deployment.container, new, home);
             let (was, volume) = match (source, &next) {
                 (MountSource::Volume { name, .. }, Some(next)) if next.key() != Some(name) => {
@@ -140,6 +145,11 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
                     if path.ends_with(folder.trim_start_matches('.')) =>
                 {
                     (format!("`{path}` on a host"), None)
+                }
+                (MountSource::Bind { path, .. }, Some(ProjectPath::HostFolder(next)))
+                    if path != next && !read_only && !Path::new(next).is_file() =>
+                {
+                    (format!("`{path}`"), Some(path.clone()))
                 }
                 _ => continue,
             };

@@ -12,8 +12,8 @@ use super::{last_run, planned_revision};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Cause, Deployment, HostId, Intent, MountSource, Revision, SealedRevision,
-    is_path_name, is_within,
+    AppName, Assignment, Cause, DataLoss, Deployment, HostId, Intent, MountSource, Revision,
+    SealedRevision, is_path_name, is_within,
 };
 
 /// Folders that the system cleans out.
@@ -136,7 +136,7 @@ fn anonymous_volumes<'a>(
 pub fn blocker<'a>(
     view: &ClusterView<'a>,
     assignment: &Assignment,
-) -> Option<(&'a String, &'a String)> {
+) -> Option<(&'a String, &'a DataLoss)> {
     let missing = &view.hosts.get(&assignment.host)?.facts.missing_data;
     let needs = (!missing.is_empty() && !assignment.is_over()).then(|| needs(view, assignment))?;
     missing.iter().find(|(name, _)| needs.contains_key(*name))
@@ -148,6 +148,13 @@ pub fn lacks(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
     missing.any(|name| group.contains(name))
 }
 
+/// Returns true if a host is missing a part of a group, and no person has caused that.
+pub fn has_failed(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
+    let mut missing = view.hosts.get(host).into_iter().flat_map(|on| &on.facts.missing_data);
+    lacks(view, host, group)
+        && !missing.any(|(name, loss)| group.contains(name) && loss.is_deliberate)
+}
+
 /// Returns true if a host has stopped the services of a group, so that a copy may take over.
 pub fn has_given_up(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
     let report = view.state.standbys_of(host);
@@ -157,11 +164,20 @@ pub fn has_given_up(view: &ClusterView<'_>, host: &HostId, group: &Group) -> boo
 /// Returns true if all apps that used some data have been removed with `down -v` since. They count as new, so the user
 /// may have deleted a path or an external volume to start over.
 pub fn is_released(view: &ClusterView<'_>, users: &Users) -> bool {
-    let is_removed = |(app, sequence): (&AppName, &u64)| {
+    all_had(view, users, |intent| intent == Intent::RemoveWithVolumes)
+}
+
+/// Returns true if all apps that used some data have been down since.
+pub fn has_been_down(view: &ClusterView<'_>, users: &Users) -> bool {
+    all_had(view, users, |intent| intent != Intent::Run)
+}
+
+fn all_had(view: &ClusterView<'_>, users: &Users, matches: fn(Intent) -> bool) -> bool {
+    let has_had = |(app, sequence): (&AppName, &u64)| {
         let mut revisions = view.state.revisions(app).map(|(_, revision)| revision);
-        revisions.any(|one| one.intent == Intent::RemoveWithVolumes && one.sequence > *sequence)
+        revisions.any(|one| matches(one.intent) && one.sequence > *sequence)
     };
-    !users.is_empty() && users.iter().all(is_removed)
+    !users.is_empty() && users.iter().all(has_had)
 }
 
 /// Returns true if an app may yet look for data on this host, although no replica needs it now.

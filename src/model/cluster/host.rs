@@ -166,10 +166,10 @@ pub struct HostFacts {
     /// Managed paths that it can neither send nor receive, each with a reason such as `is a mount point`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_paths: BTreeMap<String, String>,
-    /// Volumes and paths that its replicas need and its disks lack, each with a reason such as `has disappeared`. The
-    /// host still owns them, so `volumes` keeps listing them.
+    /// Volumes and paths that its replicas need and its disks lack. The host still owns them, so `volumes` keeps listing
+    /// them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub missing_data: BTreeMap<String, String>,
+    pub missing_data: BTreeMap<String, DataLoss>,
     /// All references of the images on this host. Other hosts can fetch them from here.
     #[serde(default)]
     pub images: BTreeSet<String>,
@@ -185,6 +185,22 @@ pub struct HostFacts {
     /// Its boot state.
     #[serde(default, skip_serializing_if = "BootState::is_unknown")]
     pub boot: BootState,
+}
+
+/// Why a host lacks a volume or path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataLoss {
+    /// Completes a sentence that begins with the name, such as `has disappeared`.
+    pub reason: String,
+    /// Whether a person has deleted or replaced it, so that no standby copy may take over by itself.
+    pub is_deliberate: bool,
+}
+
+impl DataLoss {
+    /// Returns one that may be a fault of the disk.
+    pub fn new(reason: &str) -> Self {
+        Self { reason: reason.to_owned(), is_deliberate: false }
+    }
 }
 
 impl HostFacts {

@@ -28,4 +28,7 @@ pub struct DataCopy {
     /// every host that mounts it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Whether the host owns it, and cannot find it on its disks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
 }

@@ -88,6 +88,24 @@ async fn other_files_are_accepted_unless_a_writer_has_been_waiting() {
 }
 
 #[tokio::test]
+async fn writer_stops_when_its_folder_is_swapped_and_only_resumes_on_an_exact_copy() {
+    for (options, expected) in [("-a", None), ("-r", Some("has been replaced"))] {
+        let fixture = Fixture::new(true).await;
+        let (storage, data, away) = (&fixture.storage, &fixture.data, fixture.move_away());
+        // Creation times only advance with the kernel's tick.
+        let created = |path: &Path| fs::metadata(path).unwrap().created().unwrap();
+        while !Path::new(data).exists() || created(data.as_ref()) == created(&away) {
+            _ = fs::remove_dir_all(data);
+            let copy = std::process::Command::new("cp").arg(options).arg(&away).arg(data).status();
+            assert!(copy.unwrap().success());
+        }
+        assert!(storage.review(data, &fixture.need, Occasion::Written).await.unwrap().is_some());
+        assert!(storage.missing()[data].is_deliberate);
+        assert_eq!(fixture.start().await.as_deref(), expected, "{options}");
+    }
+}
+
+#[tokio::test]
 async fn only_giving_data_up_changes_its_id() {
     let fixture = Fixture::new(true).await;
     let (storage, data) = (&fixture.storage, &fixture.data);

@@ -8,7 +8,9 @@ use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
 use muster_logic::volumes::moves::{self, Move};
 use muster_logic::volumes::shares::{takeover_delay, writer_of};
-use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, groups, writes};
+use muster_logic::volumes::standby::{
+    MEMBERS_MAX, MEMBERS_MIN, automatic_successor, groups, writes,
+};
 use muster_logic::volumes::witness::{ID_LABEL, label, peer_of, report_of};
 use muster_model::{Assignment, Filter, Liveness, ReplicaId, Replicas, Waiting, normal_reference};
 
@@ -206,9 +208,14 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
         return "run `muster volume protect --failover auto`".to_owned();
     };
     let promote = format!("after a failure, run `muster volume promote {}`", group.name());
+    let source = (outage.host, group.last_takeover(outage.view));
+    let is_overdue = automatic_successor(outage.view, (outage.revision, &group), source).is_none();
     match outage.standby(&group) {
         None => "no usable standby copy exists yet; check `muster volume ls` and `muster doctor`"
             .to_owned(),
+        Some(_) if group.rules.auto && is_overdue => {
+            format!("{promote}; its copy is overdue, so check `muster doctor`")
+        }
         Some(_) if group.rules.auto && quorum == WITNESS_REMEDY => quorum,
         Some(_) if group.rules.auto => format!("{promote}; {quorum}"),
         Some(_) => format!("{promote}, or set `failover: auto`"),

@@ -147,17 +147,28 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     disk(cluster, "h1", "plug");
     photos.assert_runs("h1", "one");
 
+    disk(cluster, "h1", "fill");
+    assert!(sh(cluster, "h1", "MUSTER doctor").stdout.contains("free for data on `/srv/pool`"));
+    disk(cluster, "h1", "read-only");
+    photos.await_waiting("has become read-only");
     disk(cluster, "h1", "unplug");
     photos.await_waiting("is not mounted");
     disk(cluster, "h1", "wipe");
     disk(cluster, "h1", "plug");
     // `./data` is the same data at another path.
-    let moved =
-        format!("cp -r {} . && cd photos && MUSTER up --yes", cluster.folder("photos").display());
+    let moved = format!("cp -r {} . && cd photos && MUSTER up", cluster.folder("photos").display());
     sh(cluster, "h1", "MUSTER restore -y photos").success();
     photos.assert_runs("h1", "one");
-    sh(cluster, "h1", &format!("{moved} && MUSTER restore -y")).success();
+    sh(cluster, "h1", &moved).assert_exit(1, "would get the folder `/srv/photos/data`");
+    sh(cluster, "h1", &format!("{moved} --yes && MUSTER restore -y")).success();
     assert_eq!(sh(cluster, "h1", "ls photos/data").success(), "one");
+
+    sh(cluster, "h1", "cd photos && mv data old && cp -a old data && touch data/two").success();
+    await_output(cluster, "h1", "MUSTER exec -p photos -T photos ls /data", "two");
+    sh(cluster, "h1", "mv photos renamed && cd renamed && MUSTER up -p photos").success();
+    photos.assert_runs("h1", "one two");
+    sh(cluster, "h1", "MUSTER down -p photos && mv renamed photos && cd photos && MUSTER up")
+        .success();
 
     let deleted = sh(cluster, "h1", "cd photos && MUSTER down && rm -r data && MUSTER up");
     deleted.assert_exit(3, "`muster volume forget /srv/photos/data`");
@@ -165,6 +176,8 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     photos.assert_runs("h1", "");
     sh(cluster, "h1", "MUSTER volume forget -y photos/data").assert_exit(1, "no host is missing");
     sh(cluster, "h1", "cd photos && MUSTER down -v && rm -r data && MUSTER up").success();
+    sh(cluster, "h1", "cd photos && MUSTER down && rm -r data && MUSTER down -v && MUSTER up")
+        .success();
 
     sh(cluster, "h1", "mkdir -p dataset/data").success();
     cluster.control(&["disk", "h1", "/srv/dataset/data", "add"]);
@@ -208,6 +221,12 @@ fn lost_originals_never_empty_their_copies() {
     named.await_copy("h1", "one");
     cluster.docker_exec("h2", "named", "rm /data/one");
     await_output(cluster, "h1", "cat /var/lib/docker/volumes/named_data.old-*/_data/one", "one");
+
+    below.write("h1", "last");
+    below.await_copy("h2", "last");
+    disk(cluster, "h1", "unplug");
+    sh(cluster, "h1", "MUSTER down -v -p below").success();
+    await_output(cluster, "h2", "cat pool/below/data.old-*/last", "last");
 }
 
 #[test]

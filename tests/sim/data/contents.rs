@@ -10,7 +10,7 @@ use muster_logic::volumes::moves::{self, Move};
 use muster_logic::volumes::standby::SUFFIX;
 use muster_logic::volumes::standby::work::{Former, Order, work};
 use muster_model::{
-    AppName, ContainerState, HostId, MountSource, StandbyCopy, VolumeSpec, is_path_name,
+    AppName, ContainerState, DataLoss, HostId, MountSource, StandbyCopy, VolumeSpec, is_path_name,
     split_foreign_key,
 };
 use muster_views::engine_requests::volumes;
@@ -33,7 +33,7 @@ pub(crate) struct Contents {
     /// The paths that each host cannot use, with the reasons.
     pub(crate) blocked: BTreeMap<usize, BTreeMap<String, String>>,
     /// The data that each host cannot find, with the reasons.
-    pub(crate) missing: BTreeMap<usize, BTreeMap<String, String>>,
+    pub(crate) missing: BTreeMap<usize, BTreeMap<String, DataLoss>>,
 }
 
 impl Contents {

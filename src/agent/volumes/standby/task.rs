@@ -13,7 +13,7 @@ use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
 use muster_logic::core::{Core, Event, StandbyEvent};
-use muster_logic::volumes::standby::work::{Former, Order, Work, work};
+use muster_logic::volumes::standby::work::{Former, Order, Work, orphan_reason, work};
 use muster_model::{PullPolicy, StandbyCopy};
 use muster_storage::aside::{Reason, set_aside, set_folder_aside};
 use muster_storage::copies::{CopyLocation, KEY, name_of};
@@ -318,10 +318,13 @@ impl Cluster {
     async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
+        let copy = name.to_owned();
+        let reason = self.core.query(move |core| orphan_reason(&core.view(), &copy)).await;
+        let reason = reason.map_err(|error| error.message)?;
         if let Some(location) = CopyLocation::find(storage, name).await? {
             for volume in location.complete().await?.iter().flat_map(|copy| &copy.volumes) {
                 let data = (volume.as_str(), location.part(volume));
-                let aside = set_folder_aside(storage, data, Reason::HostLost, now).await;
+                let aside = set_folder_aside(storage, data, reason, now).await;
                 aside.map_err(|failure| failure.reason)?;
             }
         }

@@ -86,7 +86,8 @@ fn mounts(revision: &SealedRevision) -> Vec<MountedData<'_>> {
 /// Returns the names of hosts that are known to have content in it.
 fn hosts(finder: &Finder<'_>, data: &LocalData) -> BTreeSet<String> {
     let copies = finder.copies(data);
-    let filled = copies.iter().filter(|(_, copy)| !copy.empty).map(|(host, _)| *host);
+    let filled =
+        copies.iter().filter(|(_, copy)| !copy.empty && !copy.missing).map(|(host, _)| *host);
     let is_silent = |host: &&HostId| !finder.input.found.contains_key(*host);
     let last = finder.last_used.get(&data.name).filter(is_silent);
     filled.chain(last).map(|host| finder.name_of(host)).collect()

@@ -27,6 +27,7 @@ fn found(name: &str, text: &str) -> Found {
             fingerprint: Some(content.to_owned()),
             changed: None,
             shared: content.starts_with("nas"),
+            missing: false,
         };
         found.get_mut(&id).unwrap().insert(name.to_owned(), copy);
     }

@@ -10,7 +10,8 @@ use crate::volumes::removal;
 use crate::volumes::standby::work::work;
 use crate::volumes::standby::{groups, keepers};
 use muster_model::{
-    HostId, HostStandbys, Intent, Moment, Plan, Revision, StandbyRules, VolumeSpec, WallSeconds,
+    DataLoss, HostId, HostStandbys, Intent, Moment, Plan, Revision, StandbyRules, VolumeSpec,
+    WallSeconds,
 };
 
 fn shop(sequence: u64) -> Revision {
@@ -112,7 +113,8 @@ fn takes_over(cluster: &Cluster, on: Option<&HostId>) -> bool {
 fn live_host_only_loses_missing_data_that_it_has_given_up_to_a_recent_copy() {
     let mut cluster = protected();
     assert!(!takes_over(&cluster, Some(&host(1))));
-    cluster.change(3, |facts| facts.missing_data = [("shop_data".into(), "is gone".into())].into());
+    let missing = [("shop_data".to_owned(), DataLoss::new("is gone"))];
+    cluster.change(3, |facts| facts.missing_data = missing.into());
     assert!(!takes_over(&cluster, None));
     assert!(cluster.look(|view| work(view, WallSeconds(100)).orders.is_empty()));
     for (overdue, is_automatic) in [(99, true), (100, false)] {

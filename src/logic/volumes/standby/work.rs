@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::{Group, SUFFIX, groups, keepers};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
+use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
 use crate::volumes::missing::lacks;
@@ -15,7 +16,7 @@ use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{last_run, moves, planned_revision};
 use muster_model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
-    WallSeconds, is_path_name,
+    WallSeconds, is_path_name, is_within,
 };
 
 /// Time between updates while a host shuts down. It waits for one that has its last writes.
@@ -64,7 +65,7 @@ pub struct Work {
     pub orders: Vec<Order>,
     /// Names of copies to remove.
     pub unneeded: BTreeSet<String>,
-    /// Names of copies to set aside instead of updating or removing them, because the original is lost.
+    /// Names of copies to set aside instead of updating or removing them, because the original may be lost.
     pub orphaned: BTreeSet<String>,
     /// Volumes to put aside.
     pub former: Vec<Former>,
@@ -202,7 +203,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     for (name, copy) in &own.copies {
         let is_at_risk =
             work.unneeded.contains(name) || work.orders.iter().any(|order| order.name == *name);
-        if is_at_risk && is_orphaned(view, copy) {
+        if is_at_risk && (is_orphaned(view, copy) || may_outlive_original(view, copy, &running)) {
             work.unneeded.remove(name);
             work.orders.retain(|order| order.name != *name);
             work.orphaned.insert(name.clone());
@@ -292,6 +293,32 @@ fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
             .any(|takeover| takeover.number > copy.number)
     };
     is_lost && !copy.volumes.iter().all(has_continued)
+}
+
+/// Returns true if a live host lacks the original of a copy, or no longer looks for it because its apps are gone.
+fn may_outlive_original(
+    view: &ClusterView<'_>,
+    copy: &StandbyCopy,
+    running: &BTreeSet<String>,
+) -> bool {
+    let source = view.hosts.get(&copy.from);
+    let mut missing = source.into_iter().flat_map(|source| source.facts.missing_data.keys());
+    missing.any(|name| copy.volumes.iter().any(|volume| is_within(name, volume)))
+        || copy.volumes.is_disjoint(running) && copy.volumes.iter().any(|name| is_path_name(name))
+}
+
+/// Returns why a copy in [`Work::orphaned`] is set aside.
+pub fn orphan_reason(view: &ClusterView<'_>, name: &str) -> Reason {
+    let copy = view.state.standbys_of(view.me).and_then(|own| own.copies.get(name));
+    match copy.filter(|copy| !is_orphaned(view, copy)) {
+        Some(copy)
+            if view.hosts.get(&copy.from).is_some_and(|it| !it.facts.missing_data.is_empty()) =>
+        {
+            Reason::Emptied
+        }
+        Some(_) => Reason::AppDown,
+        None => Reason::HostLost,
+    }
 }
 
 fn order(
