@@ -242,6 +242,10 @@ struct PendingOperation {
     restarts: bool,
     /// If it succeeds, the replica is no longer stopped or paused.
     releases: bool,
+    /// The hash of the spec, if it runs a new container.
+    spec_hash: Option<String>,
+    /// It has asked the engine for that container, and can no longer turn back.
+    is_committed: bool,
 }
 
 /// State of this host's containers and pending operations.
@@ -384,15 +388,17 @@ impl HostMachine {
         self.seen = seen;
     }
 
-    /// Processes the progress of an operation.
+    /// Processes the progress of an operation. With [`Phase::Running`], it is about to ask the engine for its container.
     pub fn handle_progress(
         &mut self,
         operation: OperationId,
         phase: Phase,
         detail: Option<String>,
     ) {
-        let target = self.busy.get(&operation).map(|busy| busy.target.clone());
-        if let Some(Target::Replica(replica, generation)) = target {
+        let Some(busy) = self.busy.get_mut(&operation) else { return };
+        busy.is_committed |= phase == Phase::Running;
+        let phase = if busy.is_committed { Phase::Starting } else { phase };
+        if let Target::Replica(replica, generation) = busy.target.clone() {
             let instance = self.instances.entry((replica, generation)).or_default();
             (instance.progress, instance.detail) = (Some(phase), detail);
         }
@@ -866,7 +872,18 @@ impl HostMachine {
         };
         let restarts =
             matches!(&operation, Operation::Start { container, .. } if has_ended(container));
-        let pending = PendingOperation { target, starts, is_post_start, restarts, releases: false };
+        let spec_hash =
+            if let Operation::Run(run) = &operation { Some(run.spec_hash.clone()) } else { None };
+        let (releases, is_committed) = (false, false);
+        let pending = PendingOperation {
+            target,
+            starts,
+            is_post_start,
+            restarts,
+            releases,
+            spec_hash,
+            is_committed,
+        };
         self.busy.insert(id, pending);
         out.push((id, operation));
     }

@@ -64,6 +64,22 @@ impl HostMachine {
                 all.entry(id.0.app.clone()).or_default().push(status);
             }
         }
+        // The same goes for a container that the engine is still creating.
+        for busy in self.busy.values().filter(|busy| busy.is_committed) {
+            if let (Target::Replica(replica, generation), Some(spec_hash)) =
+                (&busy.target, &busy.spec_hash)
+                && present.insert((replica.clone(), *generation))
+            {
+                let id = (replica.clone(), *generation);
+                let since = phase_since(&mut self.phases, &id, Phase::Stopping, wall);
+                all.entry(replica.app.clone()).or_default().push(bare_status(
+                    id,
+                    spec_hash,
+                    Phase::Stopping,
+                    since,
+                ));
+            }
+        }
         // The coordinator may not know that a later generation ran here. It learns this from the status, and assigns a
         // higher one.
         for item in &desired {
@@ -366,28 +382,47 @@ fn unplanned_status(
     reason: Option<String>,
     since: WallSeconds,
 ) -> ReplicaStatus {
+    let id = (container.replica.clone(), container.generation);
     ReplicaStatus {
-        replica: container.replica.clone(),
-        generation: container.generation,
-        spec_hash: container.spec_hash.clone(),
-        phase,
         health: container.health,
+        reason,
+        container: Some(container.name.clone()),
+        exit_code: container.state.exit_code(),
+        began: last_start_time(container),
+        past: container_history(container, &Instance::default(), false),
+        ..bare_status(id, &container.spec_hash, phase, since)
+    }
+}
+
+/// Returns the status of a replica that has neither an assignment nor a container.
+fn bare_status(
+    (replica, generation): (ReplicaId, Generation),
+    spec_hash: &str,
+    phase: Phase,
+    since: WallSeconds,
+) -> ReplicaStatus {
+    ReplicaStatus {
+        replica,
+        generation,
+        spec_hash: spec_hash.to_owned(),
+        phase,
+        health: Health::None,
         ready: false,
         addresses: BTreeMap::new(),
         ipv6: BTreeMap::new(),
         restarts: 0,
         failures: 0,
-        reason,
-        container: Some(container.name.clone()),
+        reason: None,
+        container: None,
         since,
         again: None,
         not_resized: None,
-        exit_code: container.state.exit_code(),
-        began: last_start_time(container),
+        exit_code: None,
+        began: None,
         held: None,
         request: 0,
         own_data: false,
-        past: container_history(container, &Instance::default(), false),
+        past: Past::default(),
         pull: None,
     }
 }

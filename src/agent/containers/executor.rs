@@ -26,7 +26,9 @@ use muster_logic::autoscale::vertical;
 use muster_logic::core::Core;
 use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
-use muster_model::{ContainerSpec, Hook, HostId, Phase, PreStopHooks, Resize};
+use muster_model::{
+    ContainerSpec, Generation, Hook, HostId, Phase, PreStopHooks, ReplicaId, Resize,
+};
 use muster_monitoring::logs::archive::Archive;
 use muster_storage::Storage;
 use muster_storage::aside::set_aside;
@@ -297,6 +299,9 @@ impl Executor {
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin().await;
+        // From here on, the host reports the replica even if `down` removes it.
+        progress.report(Phase::Running).await;
+        check_assigned(&progress.core, &run.replica, run.generation).await?;
         let started = match is_adopted {
             true => self.adoptions.replace(container, &own).await,
             false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),
@@ -346,4 +351,23 @@ pub(crate) fn failure_reason(result: Result<ExecEnd, EngineError>) -> Option<Str
 pub(super) fn tail(output: &str) -> String {
     let last = output.lines().rev().map(str::trim).find(|line| !line.is_empty());
     last.map(|line| format!(" ({line})")).unwrap_or_default()
+}
+
+/// Fails if the plan no longer has a replica.
+async fn check_assigned(
+    core: &CoreHandle,
+    replica: &ReplicaId,
+    generation: Generation,
+) -> Result<(), Failure> {
+    let replica = replica.clone();
+    let is_assigned = core.query(move |core| {
+        let plan = core.state().plan(&replica.app);
+        plan.is_some_and(|plan| {
+            plan.of_replica(&replica).iter().any(|one| one.generation == generation)
+        })
+    });
+    match is_assigned.await.map_err(|error| Failure::from(error.message))? {
+        true => Ok(()),
+        false => Err(Failure::waiting("it may not start on this host now".to_owned())),
+    }
 }

@@ -212,6 +212,18 @@ fn terminating_replica_is_reported_until_gone_across_restarts() {
 }
 
 #[test]
+fn unassigned_replica_is_reported_while_the_engine_creates_its_container() {
+    for (progress, expected) in [(Phase::Pulling, None), (Phase::Running, Some(Phase::Stopping))] {
+        let mut bench = Harness::new(&[assignment(1, 1)]);
+        let (operation, _) = bench.observe(&[])[0];
+        bench.machine.handle_progress(operation, progress, None);
+        bench.want(&[]);
+        let all = bench.machine.statuses(WallSeconds(0), &[]);
+        assert_eq!(all.values().flatten().next().map(|status| status.phase), expected);
+    }
+}
+
+#[test]
 fn unassigned_replica_is_reported_before_its_removal_begins() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
     bench.observe(&[container(1, 1, RUNNING)]);
