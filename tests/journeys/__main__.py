@@ -17,6 +17,8 @@ from tests.examples.cluster import check, eventually
 from .apps import APPS, App
 from .machines import Machines
 
+VOLUMES, UNPLUGGED = "/var/lib/docker/volumes", "/var/lib/docker/unplugged"
+
 
 def install(app: App) -> None:
     app.install()
@@ -53,6 +55,15 @@ def recover(app: App) -> None:
     check(app.read() == {"first", "second"}, f"{app.name} is back by itself, with its data")
 
 
+def wait_for_disk(app: App) -> None:
+    def says_so() -> bool:
+        return "has disappeared" in app.machines.muster(app.folder, "ps").output
+
+    eventually(f"{app.name} waits for its data", says_so)
+    done = app.machines.muster(app.folder, "up")
+    check(done.code == 3 and "volume forget" in done.errors, f"`up` does not start {app.name} without its data")
+
+
 def restore(app: App) -> None:
     app.muster("backup", "run", app.name)
     app.write("regretted")
@@ -79,6 +90,12 @@ def journey(machines: Machines, apps: list[App]) -> None:
     machines.cut_power()
     for app in apps:
         recover(app)
+    print("all machines boot without the disk for Docker's volumes, and then with it", flush=True)
+    for old, new, step in ((VOLUMES, UNPLUGGED, wait_for_disk), (UNPLUGGED, VOLUMES, recover)):
+        machines.rename(old, new)
+        machines.cut_power()
+        for app in apps:
+            step(app)
     (machines.results / "password").write_text("only-for-tests")
     repository = ["/mnt/nas", "--password-file", "password", "--no-schedule"]
     machines.muster(machines.results, "backup", "set", *repository).success("backup set")

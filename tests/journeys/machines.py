@@ -113,6 +113,11 @@ class Machines:
     def curl(self, *words: object) -> Done:
         return self.control("laptop", "curl", "--fail-with-body", "-sSm", 60, "--noproxy", "*", *words)
 
+    def rename(self, old: str, new: str) -> None:
+        """Renames a folder on all machines, and deletes what is in its way."""
+        for number in NUMBERS:
+            self.control("ssh", number, f"rm -rf {new} && mv {old} {new} && sync").success(f"renaming {old}")
+
     def cut_power(self) -> None:
         """Switches all machines off, and on again."""
         for command in ("kill", "boot"):
