@@ -16,6 +16,7 @@ FOLLOWERS = {
     "partition": {"promote", "down-v", "wait"},
     "hang": {"promote", "up", "mv"},
     "fill-docker": {"mv", "backup", "restore", "wait"},
+    "lose-volumes": {"promote", "up", "restart", "mv", "backup", "restore", "wait"},
     "fill-state": {"mv", "up", "down-v"},
     "promote": {"restart", "rollback", "up", "scale", "prune", "repair"},
     "mv": {"rollback", "restart", "power-cut", "prune", "volume-rm", "mv-replace"},
@@ -94,7 +95,7 @@ def _volume_options(state: State, volume: str) -> list[tuple[str, float]]:
     users = state.seen.users(volume)
     failovers = {state.seen.apps[app].variant.failover for app in users} - {""}
     has_copy = any(writes for (_, name), writes in state.seen.copies.items() if name == f"{volume}.standby")
-    is_away = state.homes[volume] in state.unreachable()
+    is_away = state.homes[volume] in state.unreachable() or state.faults.get(state.homes[volume]) == "lose-volumes"
     scale = (0.2 if is_away else 1) if users else 0.05
     options = [(f"mv {volume} empty:{volume}", 1.5 * scale), (f"mv {volume} standby:{volume}", scale)]
     options += [(f"mv-replace {volume} former:{volume}", 1.5 * scale), (f"mv {volume} former:{volume}", 0.2 * scale)]
@@ -105,7 +106,7 @@ def _volume_options(state: State, volume: str) -> list[tuple[str, float]]:
     # Longer than an automatic failover takes.
     options += [("wait 75", 25 if is_away and "auto" in failovers and has_copy else 0)]
     for role, share in (("home", 3 if has_copy else 1), ("standby", 0.3), ("former", 0.2)):
-        weights = {"power-cut": 1, "partition": 0.5, "hang": 0.3} | dict.fromkeys(FULL_DISKS, 0.2)
+        weights = {"power-cut": 1, "partition": 0.5, "hang": 0.3, "lose-volumes": 0.7} | dict.fromkeys(FULL_DISKS, 0.2)
         options += [(f"{fault} {role}:{volume}", weight * share * scale) for fault, weight in weights.items()]
     if len(state.seen.members) == len(HOSTS):
         options += [(f"drain home:{volume}", 0 if state.seen.drained else 0.8 * scale)]

@@ -26,6 +26,7 @@ RECEIVER_PORT = 9000
 ARCHIVES = ["busybox_1.tar", "restic_restic_0.18.1.tar"]
 # The file is sparse, and filling it only reserves blocks.
 DOCKER_DISK_BYTES = 8 << 30
+VOLUMES = "/var/lib/docker/volumes"
 POLL_INTERVAL_S = 0.5
 REQUEST_MAX_S = 20
 CLONE_NEWNS = 0x20000
@@ -113,6 +114,8 @@ class Hosts(Cluster):
             self.lab("stop", host, "agent", "STOP")
         elif kind == "fill-state":
             self.disk(host, "fill")
+        elif kind == "lose-volumes":
+            self.run(host, "mount", "-t", "tmpfs", "-o", "ro", "none", VOLUMES)
         else:
             self.fill_docker_disk(host)
 
@@ -134,6 +137,8 @@ class Hosts(Cluster):
             self.lab("stop", host, "agent", "CONT")
         elif kind == "fill-state":
             self.disk(host, "clear")
+        elif kind == "lose-volumes":
+            self.run(host, "umount", "--lazy", VOLUMES)
         else:
             (self.docker_disk(host) / "ballast").unlink()
 

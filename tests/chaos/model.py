@@ -141,7 +141,7 @@ def _fail_over(before: State, state: State) -> None:
     """With `failover: auto`, the Compose file has accepted the loss of what the standby copy lacks."""
     for volume in {app.variant.volume for app in before.seen.apps.values() if app.variant.failover == "auto"}:
         home = before.homes.get(volume, "")
-        if before.faults.get(home) not in ("power-cut", "partition"):
+        if before.faults.get(home) not in ("power-cut", "partition", "lose-volumes"):
             continue
         for host in state.seen.members - {home}:
             standby = before.seen.copies.get((host, f"{volume}.standby"))
@@ -240,6 +240,9 @@ def _restore(before: State, state: State, result: Result) -> None:
     for volume, host, snapshot in restored:
         earlier = {write.writer for writes in before.seen.copies.values() for write in writes}
         state.forget(write for write in state.writes(volume) if write.writer in earlier)
+        # A container may have started after the last step, and been stopped by the restore.
+        stopped = {one.write.writer for one in state.seen.confirmations if one.stopping}
+        state.release(write for write in state.writes(volume) if write.writer in stopped)
         state.set_aside -= before.seen.copies.get((host, volume), frozenset())
         state.readable.update(dict.fromkeys(state.snapshots.get(snapshot, (frozenset(), 0))[0], result.ended))
         state.homes[volume] = host

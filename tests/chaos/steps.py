@@ -43,7 +43,7 @@ VARIANTS = {
 # Faults after which the other hosts cannot reach the agent.
 OUTAGES = ["power-cut", "partition", "hang"]
 FULL_DISKS = ["fill-state", "fill-docker"]
-FAULTS = OUTAGES + FULL_DISKS
+FAULTS = [*OUTAGES, *FULL_DISKS, "lose-volumes"]
 
 APP, VOLUME = "[ab]", r"[ab]_[\w.]+"
 HOST = rf"(h[123]|(home|standby|former|empty|other):{VOLUME})"
