@@ -46,7 +46,7 @@ pub enum Absence {
     /// This disk has an earlier state of it.
     #[error("has been rolled back to an older state on the disk `{0}`")]
     Older(String),
-    /// A copy is in its place on this disk, while a container still writes to the original.
+    /// A copy with its label is in its place on this disk. It may be incomplete: `rsync` copies the label first.
     #[error("has been replaced by a copy on the disk `{0}`")]
     Copied(String),
     /// It is there, but this disk has stopped accepting writes.
@@ -58,6 +58,11 @@ pub enum Absence {
 }
 
 impl Absence {
+    /// Returns true if a person has put other files in its place. No fault of a disk does that.
+    pub fn is_replacement(&self) -> bool {
+        matches!(self, Self::Replaced(_) | Self::Copied(_))
+    }
+
     /// Returns true if there is no working disk in its place, so that nothing may be written there.
     pub fn lacks_disk(&self) -> bool {
         match self {
@@ -100,12 +105,6 @@ impl Identity {
         })
     }
 
-    /// Returns true if another folder is at the path than a running container has mounted.
-    pub(crate) fn is_swapped(&self) -> bool {
-        self.path.is_dir()
-            && Mark::read(&self.path).is_ok_and(|found| self.mark.is_recreated(&found))
-    }
-
     /// Looks for the data at its current path. That is `None` for a volume that Docker no longer has.
     pub(crate) fn verify(&self, path: Option<&Path>) -> Result<(), Absence> {
         let unreadable =
@@ -122,14 +121,18 @@ impl Identity {
         }
         let found = real.as_ref().map(|real| Mark::read(real.as_ref())).transpose()?;
         let likeness = found.map(|found| self.mark.compare(&found));
+        let is_copy = found.is_some_and(|found| self.mark.is_recreated(&found));
         let disk = self.disk.clone();
         let absence = match (likeness, real) {
+            (Some(Likeness::Same), Some(real)) if is_copy => {
+                Absence::Copied(disk_of(&real, &mounts)?.0)
+            }
             (Some(Likeness::Same), _) => {
                 let has_failed = self.was_writable && read_only_disks(&mounts).any(|at| at == disk);
                 return Ok(has_failed.then_some(Absence::ReadOnly(disk)));
             }
             _ if !is_mounted(&disk, &mounts) => Absence::NotMounted(disk),
-            (Some(Likeness::Older), _) => Absence::Older(disk),
+            (Some(Likeness::Older), _) if !is_copy => Absence::Older(disk),
             (_, None) => Absence::Gone(disk),
             (_, Some(real)) => match disk_of(&real, &mounts)? {
                 (other, formatted) if (&other, formatted) != (&disk, self.formatted) => {

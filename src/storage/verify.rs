@@ -70,18 +70,17 @@ impl Storage {
         {
             return Ok(None);
         }
+        // Editors replace files all the time.
         let written = identity.clone().filter(|_| occasion == Occasion::Written);
-        let swapped =
-            self.on_known(name, move |_| Ok(written.filter(Identity::is_swapped))).await?;
+        let is_written =
+            self.on_known(name, move |_| Ok(written.is_some_and(|it| it.path.is_dir()))).await?;
         let absence = match self.look_for(name).await? {
             Some(Absence::ReadOnly(_)) if !need.writes => return Ok(None),
-            // No fault of a disk puts other files there, so a person has.
-            Some(Absence::Replaced(_)) if !is_awaited && swapped.is_none() => None,
-            None => swapped.map(|known| Absence::Copied(known.disk)),
+            Some(absence) if absence.is_replacement() && !is_awaited && !is_written => None,
             absence => absence,
         };
         if let Some(absence) = absence {
-            let reason = self.report(name, &absence);
+            let reason = self.report(name, &absence, need);
             let is_awaited = need.is_active && need.writes;
             self.change(name, move |entry| entry.is_awaited |= is_awaited).await;
             return Ok(Some(reason));
@@ -93,7 +92,7 @@ impl Storage {
         Ok(None)
     }
 
-    /// Notes that a person has deleted data that is missing.
+    /// Notes that a person has deleted or restored data that is missing.
     pub fn mark_deliberate(&self, name: &str) {
         if let Some(loss) = lock(&self.known.missing).get_mut(name) {
             loss.is_deliberate = true;
@@ -196,11 +195,12 @@ impl Storage {
     }
 
     /// Lists data as missing. Returns the reason.
-    fn report(&self, name: &str, absence: &Absence) -> String {
+    fn report(&self, name: &str, absence: &Absence, need: &Need) -> String {
         let (reason, mut missing) = (absence.to_string(), lock(&self.known.missing));
         if missing.get(name).is_none_or(|loss| loss.reason != reason) {
             tracing::error!("`{name}` {reason}");
-            let is_deliberate = matches!(absence, Absence::Replaced(_) | Absence::Copied(_));
+            let is_deliberate =
+                absence.is_replacement() || !need.is_active && matches!(absence, Absence::Gone(_));
             missing.insert(name.to_owned(), DataLoss { reason: reason.clone(), is_deliberate });
         }
         reason

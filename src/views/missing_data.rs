@@ -2,7 +2,7 @@
 
 use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
-use muster_logic::volumes::missing::{blocker, describe, has_failed, remedy};
+use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
 use muster_logic::volumes::standby::{automatic_successor, groups, successor};
 use muster_model::{Assignment, Liveness, SealedRevision};
 
@@ -45,7 +45,7 @@ pub(super) fn annotate(
         let promote =
             format!("`muster volume promote {volume}` fails over to the copy on `{host}`");
         Some(match automatic_successor(view, subject, source) {
-            _ if !group.rules.auto || !has_failed(view, from, &group) => promote,
+            _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
             None => format!("{promote}, which is overdue"),
         })

@@ -25,8 +25,8 @@ use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
+use muster_storage::aside;
 use muster_storage::copies::part_of;
-use muster_storage::{Absence, aside};
 use muster_views::protection::move_plan;
 use muster_volume_tasks::Api;
 
@@ -252,7 +252,7 @@ impl Agent {
         for name in owners.keys() {
             let absence = self.storage.absence(name).await.ok().flatten();
             // Other files may yet be accepted.
-            let absence = absence.filter(|absence| !matches!(absence, Absence::Replaced(_)));
+            let absence = absence.filter(|absence| !absence.is_replacement());
             missing.extend(absence.map(|absence| (name.clone(), absence.to_string())));
         }
         let unlisted = missing.keys().filter(|name| !is_listed(name)).map(|name| LocalVolume {

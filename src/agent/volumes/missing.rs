@@ -90,7 +90,7 @@ pub(crate) async fn record_new(storage: &Storage, needs: &Needs) {
     }
 }
 
-/// Deals with missing data that a user has deleted while its apps were down. After `down -v`, gives it up and returns
+/// Deals with missing data that a user has deleted or restored while its apps were down. After `down -v`, gives it up and returns
 /// true.
 async fn handle_deletion(
     core: &CoreHandle,
@@ -109,7 +109,7 @@ async fn handle_deletion(
             storage.forget(name).await?;
             return Ok(true);
         }
-        Some(Absence::Gone(_)) => storage.mark_deliberate(name),
+        Some(Absence::Gone(_) | Absence::Older(_)) => storage.mark_deliberate(name),
         Some(_) | None => {}
     }
     Ok(false)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::view::ClusterView;
-use crate::volumes::missing::{blocker, has_failed, local_needs, needs};
+use crate::volumes::missing::{blocker, lacks, local_needs, needs};
 use crate::volumes::standby::{Group, automatic_successor, local_groups};
 use crate::volumes::witness::FAST_TAKEOVER_DELAY;
 use muster_model::{ContainerState, Moment, is_within};
@@ -95,7 +95,7 @@ impl MissingData {
         awaited.retain(|name, need| need.is_active && own.facts.missing_data.contains_key(name));
         let groups = local_groups(view).filter(|(_, group)| {
             group.rules.auto
-                && has_failed(view, view.me, group)
+                && lacks(view, view.me, group)
                 && awaited.keys().any(|name| group.contains(name))
         });
         let (before, mut due) = (std::mem::take(&mut self.since), Vec::new());

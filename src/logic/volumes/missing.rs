@@ -148,11 +148,10 @@ pub fn lacks(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
     missing.any(|name| group.contains(name))
 }
 
-/// Returns true if a host is missing a part of a group, and no person has caused that.
-pub fn has_failed(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
+/// Returns true if a person has deleted or replaced a part of a group on a host.
+pub fn is_deliberate(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
     let mut missing = view.hosts.get(host).into_iter().flat_map(|on| &on.facts.missing_data);
-    lacks(view, host, group)
-        && !missing.any(|(name, loss)| group.contains(name) && loss.is_deliberate)
+    missing.any(|(name, loss)| group.contains(name) && loss.is_deliberate)
 }
 
 /// Returns true if a host has stopped the services of a group, so that a copy may take over.
@@ -164,18 +163,20 @@ pub fn has_given_up(view: &ClusterView<'_>, host: &HostId, group: &Group) -> boo
 /// Returns true if all apps that used some data have been removed with `down -v` since. They count as new, so the user
 /// may have deleted a path or an external volume to start over.
 pub fn is_released(view: &ClusterView<'_>, users: &Users) -> bool {
-    all_had(view, users, |intent| intent == Intent::RemoveWithVolumes)
+    all_had(view, users, |one| one.intent == Intent::RemoveWithVolumes)
 }
 
-/// Returns true if all apps that used some data have been down since.
+/// Returns true if all apps that used some data have been down or stopped since.
 pub fn has_been_down(view: &ClusterView<'_>, users: &Users) -> bool {
-    all_had(view, users, |intent| intent != Intent::Run)
+    all_had(view, users, |one| {
+        one.intent != Intent::Run || one.deployments.values().all(|it| it.held.is_some())
+    })
 }
 
-fn all_had(view: &ClusterView<'_>, users: &Users, matches: fn(Intent) -> bool) -> bool {
+fn all_had(view: &ClusterView<'_>, users: &Users, matches: fn(&SealedRevision) -> bool) -> bool {
     let has_had = |(app, sequence): (&AppName, &u64)| {
         let mut revisions = view.state.revisions(app).map(|(_, revision)| revision);
-        revisions.any(|one| matches(one.intent) && one.sequence > *sequence)
+        revisions.any(|one| one.sequence > *sequence && matches(one))
     };
     !users.is_empty() && users.iter().all(has_had)
 }
@@ -199,7 +200,7 @@ pub fn remedy(name: &str) -> String {
         true => name.to_owned(),
         false => format!("'{}'", name.replace('\'', r"'\''")),
     };
-    format!("bring it back, or give it up with `muster volume forget {word}`")
+    format!("bring it back, or continue with what is there now: `muster volume forget {word}`")
 }
 
 #[cfg(test)]

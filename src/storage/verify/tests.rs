@@ -47,6 +47,20 @@ impl Fixture {
     }
 }
 
+/// Copies a folder to a new one with a later creation time, which only advances with the kernel's tick.
+fn copy_with_attributes(from: &Path, to: &Path) {
+    let created = |path: &Path| fs::metadata(path).unwrap().created().unwrap();
+    while !to.exists() || created(to) == created(from) {
+        _ = fs::remove_dir_all(to);
+        copy_into(from, to);
+    }
+}
+
+fn copy_into(from: &Path, to: &Path) {
+    let copy = std::process::Command::new("cp").arg("-aT").arg(from).arg(to).status();
+    assert!(copy.unwrap().success());
+}
+
 fn load(data_dir: &Path) -> Storage {
     Storage::load(Arc::new(FakeEngine::default()), data_dir)
 }
@@ -88,20 +102,19 @@ async fn other_files_are_accepted_unless_a_writer_has_been_waiting() {
 }
 
 #[tokio::test]
-async fn writer_stops_when_its_folder_is_swapped_and_only_resumes_on_an_exact_copy() {
-    for (options, expected) in [("-a", None), ("-r", Some("has been replaced"))] {
+async fn copy_only_counts_if_no_writer_was_running() {
+    for (occasion, expected) in
+        [(Occasion::InUse, None), (Occasion::Written, Some("has been replaced"))]
+    {
         let fixture = Fixture::new(true).await;
-        let (storage, data, away) = (&fixture.storage, &fixture.data, fixture.move_away());
-        // Creation times only advance with the kernel's tick.
-        let created = |path: &Path| fs::metadata(path).unwrap().created().unwrap();
-        while !Path::new(data).exists() || created(data.as_ref()) == created(&away) {
-            _ = fs::remove_dir_all(data);
-            let copy = std::process::Command::new("cp").arg(options).arg(&away).arg(data).status();
-            assert!(copy.unwrap().success());
-        }
-        assert!(storage.review(data, &fixture.need, Occasion::Written).await.unwrap().is_some());
-        assert!(storage.missing()[data].is_deliberate);
-        assert_eq!(fixture.start().await.as_deref(), expected, "{options}");
+        let (storage, data) = (&fixture.storage, &fixture.data);
+        copy_with_attributes(&fixture.move_away(), data.as_ref());
+        let reason = storage.review(data, &fixture.need, occasion).await.unwrap();
+        assert_eq!(
+            storage.missing().get(data).map(|loss| loss.is_deliberate),
+            reason.map(|_| true)
+        );
+        assert_eq!(fixture.start().await.as_deref(), expected, "{occasion:?}");
     }
 }
 
@@ -123,15 +136,18 @@ async fn only_giving_data_up_changes_its_id() {
 }
 
 #[tokio::test]
-async fn earlier_state_of_a_folder_is_refused() {
+async fn earlier_state_is_refused_unless_a_person_has_put_a_copy_there() {
     let fixture = Fixture::new(true).await;
-    let saved = fixture.top.path().join("saved");
-    let copy = std::process::Command::new("cp").arg("-a").arg(&fixture.data).arg(&saved).status();
-    assert!(copy.unwrap().success());
+    let (data, saved) = (Path::new(&fixture.data), fixture.top.path().join("saved"));
+    copy_with_attributes(data, &saved);
     fixture.storage.advance(&fixture.data).await.unwrap();
+    copy_into(&saved, data);
+    let absence = fixture.storage.absence(&fixture.data).await.unwrap();
+    assert!(matches!(absence, Some(Absence::Older(_))), "{absence:?}");
+
     fixture.move_away();
-    fs::rename(saved, &fixture.data).unwrap();
-    assert_eq!(fixture.start().await.as_deref(), Some("has been rolled"));
+    fs::rename(saved, data).unwrap();
+    assert_eq!(fixture.start().await, None);
 }
 
 #[tokio::test]

@@ -214,7 +214,9 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
         None => "no usable standby copy exists yet; check `muster volume ls` and `muster doctor`"
             .to_owned(),
         Some(_) if group.rules.auto && is_overdue => {
-            format!("{promote}; its copy is overdue, so check `muster doctor`")
+            format!(
+                "{promote}; its copy is overdue or its data is missing, so check `muster doctor`"
+            )
         }
         Some(_) if group.rules.auto && quorum == WITNESS_REMEDY => quorum,
         Some(_) if group.rules.auto => format!("{promote}; {quorum}"),

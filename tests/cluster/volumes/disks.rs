@@ -164,7 +164,9 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     assert_eq!(sh(cluster, "h1", "ls photos/data").success(), "one");
 
     sh(cluster, "h1", "cd photos && mv data old && cp -a old data && touch data/two").success();
-    await_output(cluster, "h1", "MUSTER exec -p photos -T photos ls /data", "two");
+    photos.await_waiting("has been replaced");
+    sh(cluster, "h1", "MUSTER volume forget -y photos/data").success();
+    photos.assert_runs("h1", "one two");
     sh(cluster, "h1", "mv photos renamed && cd renamed && MUSTER up -p photos").success();
     photos.assert_runs("h1", "one two");
     sh(cluster, "h1", "MUSTER down -p photos && mv renamed photos && cd photos && MUSTER up")

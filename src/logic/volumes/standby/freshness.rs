@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use super::{Group, local_groups, successor};
 use crate::view::ClusterView;
-use crate::volumes::missing::lacks;
+use crate::volumes::missing::{is_deliberate, lacks};
 use crate::volumes::snapshots::is_on_trial;
 use muster_model::{HostId, Revision, StandbyCopy, WallSeconds};
 
-/// Like [`successor`], but only returns a copy that is not overdue.
+/// Like [`successor`], but only returns a copy that is not overdue, and that would undo no deliberate change.
 pub fn automatic_successor<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
@@ -20,6 +20,7 @@ pub fn automatic_successor<'a>(
 ) -> Option<(&'a HostId, &'a StandbyCopy)> {
     let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
     let newest = successor(view, (revision, group), (from, number), None);
+    let newest = newest.filter(|_| !is_deliberate(view, from, group));
     newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
 }
 
