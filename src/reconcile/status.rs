@@ -2,6 +2,7 @@
 
 mod history;
 pub(super) mod last_ports;
+mod unplanned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,6 +13,7 @@ use muster_model::{
 };
 
 use self::history::{container_history, is_stopped_manually, last_start_time};
+use self::unplanned::{bare_status, unplanned_status};
 use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
 use super::readiness::check_cannot_run;
 use super::{Desired, HostMachine, Instance, Target, exit_reasons, key, may_rerun, should_restart};
@@ -374,55 +376,4 @@ fn addresses(
         .iter()
         .filter_map(|(name, address)| Some((networks.get(name)?.clone(), *address)));
     known.collect()
-}
-
-fn unplanned_status(
-    container: &Container,
-    phase: Phase,
-    reason: Option<String>,
-    since: WallSeconds,
-) -> ReplicaStatus {
-    let id = (container.replica.clone(), container.generation);
-    ReplicaStatus {
-        health: container.health,
-        reason,
-        container: Some(container.name.clone()),
-        exit_code: container.state.exit_code(),
-        began: last_start_time(container),
-        past: container_history(container, &Instance::default(), false),
-        ..bare_status(id, &container.spec_hash, phase, since)
-    }
-}
-
-/// Returns the status of a replica that has neither an assignment nor a container.
-fn bare_status(
-    (replica, generation): (ReplicaId, Generation),
-    spec_hash: &str,
-    phase: Phase,
-    since: WallSeconds,
-) -> ReplicaStatus {
-    ReplicaStatus {
-        replica,
-        generation,
-        spec_hash: spec_hash.to_owned(),
-        phase,
-        health: Health::None,
-        ready: false,
-        addresses: BTreeMap::new(),
-        ipv6: BTreeMap::new(),
-        restarts: 0,
-        failures: 0,
-        reason: None,
-        container: None,
-        since,
-        again: None,
-        not_resized: None,
-        exit_code: None,
-        began: None,
-        held: None,
-        request: 0,
-        own_data: false,
-        past: Past::default(),
-        pull: None,
-    }
 }

@@ -147,9 +147,8 @@ async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
             _ => None,
         }
     };
-    let checked =
-        tokio::task::spawn_blocking(move || disks.into_iter().filter_map(check).collect());
-    checked.await.unwrap_or_default()
+    let check_all = move || disks.into_iter().filter_map(check).collect();
+    tokio::task::spawn_blocking(check_all).await.unwrap_or_default()
 }
 
 /// Warns if the witness is on a share where a dead host can block the other one.
