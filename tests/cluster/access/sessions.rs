@@ -64,7 +64,8 @@ fn session_works_on_every_host_until_revoked() {
     let me: Permissions =
         serde_json::from_str(&browser.request("h2", "/v1/me", &["-H", &ben]).1).unwrap();
     assert_eq!((me.name.as_str(), me.role), ("ben", Role::Viewer));
-    let post = |path, body| browser.request("h1", path, &["-H", &ben, "-d", body]).0;
+    // Over HTTP/2, curl can drop a refusal that arrives before it has sent the body.
+    let post = |path, body| browser.request("h1", path, &["--http1.1", "-H", &ben, "-d", body]).0;
     assert_eq!(post("/v1/apps/shop/apply", r#"{"action":"restart"}"#), 403);
     assert_eq!(post("/v1/dashboard/link", r#"{"ttl_seconds":60,"session_seconds":60}"#), 403);
 

@@ -71,7 +71,7 @@ impl Shop {
 #[test]
 fn failed_migration_loses_no_confirmed_row() {
     let shop = Shop::start();
-    shop.run("mkdir photos && PHOTOS=./photos MUSTER up --snapshot")
+    shop.run("mkdir photos && PHOTOS=./photos MUSTER up --snapshot --yes")
         .assert_exit(1, "only the new version writes to it");
     let rehearsal = shop.run(&format!("{BROKEN} MUSTER up --rehearse"));
     rehearsal.assert_exit(1, "app `shop` was not changed");
