@@ -283,6 +283,20 @@ fn project_gets_repository_files_and_only_its_own_variables() {
 }
 
 #[test]
+fn laptop_deploys_beside_an_app_from_git_with_the_same_folder() {
+    isolated(|| {
+        let (host, repository, laptop) = (Host::initialized(), Repository::new(), laptop());
+        let file = web("nginx:1.27", "volumes: ['./data:/data']");
+        repository.commit("compose.yaml", &file);
+        host.succeeds(&format!("deploy git {}", repository.path()));
+        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        laptop.write("compose.yaml", &file);
+        laptop.write("data/note", "mine");
+        laptop.exits("plan --context lab -p wiki", 2);
+    });
+}
+
+#[test]
 fn commit_that_switches_a_folder_to_other_data_fails() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());

@@ -43,7 +43,8 @@ impl Owner {
         let source = match client.source(app, CURRENT_SOURCE).await {
             // Whoever may not read it may not change the app either.
             Err(error) if error.is_forbidden() => None,
-            // An app from Git, or from a version that kept no source, has none.
+            Err(_) if is_from_git(app, client).await? => None,
+            // An older version may have kept no source.
             response => if_found(response)?.map(|view| view.source),
         };
         Ok(source.and_then(|AppSource { directory, home, folders, .. }| {
@@ -65,6 +66,10 @@ impl Owner {
     fn predates(&self, folder: &Path) -> bool {
         fs::metadata(folder).and_then(|it| it.created()).is_ok_and(|at| at >= self.changed)
     }
+}
+
+async fn is_from_git(app: &AppName, client: &Client) -> Result<bool, CliError> {
+    Ok(if_found(client.git_sources().await)?.iter().flatten().any(|git| git.app == *app))
 }
 
 /// Returns the path of another local project that owns the app's data, if there is one.
