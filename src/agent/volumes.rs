@@ -124,7 +124,7 @@ impl Mover {
         self.busy().contains(name)
     }
 
-    /// Returns true if muster may be replacing a volume, or the folder around a path.
+    /// Returns true if an operation holds the lock on a volume, a path or one of its parents.
     pub(super) fn is_changing(&self, name: &str) -> bool {
         self.busy().iter().any(|busy| is_within(name, busy))
     }

@@ -1,4 +1,4 @@
-//! Decides whether what is at a path now is the data that was there before. All functions block.
+//! Checks whether a path still holds the same data. All functions block.
 
 use std::fs;
 use std::io;
@@ -19,7 +19,7 @@ pub(crate) struct Identity {
     pub(crate) mark: Mark,
     /// The mount point of its file system.
     pub(crate) disk: String,
-    /// The creation time of that file system's root, which tells it from another one on the same mount point.
+    /// The creation time of that file system's root, which distinguishes it from others mounted there.
     formatted: Option<(i64, u32)>,
     /// Whether that file system accepted writes.
     pub(crate) was_writable: bool,
@@ -52,7 +52,7 @@ pub enum Absence {
     /// It is there, but this disk has stopped accepting writes.
     #[error("cannot be written: its disk `{0}` has become read-only")]
     ReadOnly(String),
-    /// This disk fails with this error.
+    /// Reading the disk failed with this error.
     #[error("cannot be read from the disk `{0}`: {1}")]
     Unreadable(String, String),
 }
@@ -146,7 +146,7 @@ impl Identity {
     }
 }
 
-/// Returns true for a file, and for a folder with more than the empty folders that Docker creates.
+/// Returns true if the path is a file or contains any. Ignores empty directories, which Docker creates.
 pub(crate) fn has_files(path: &Path) -> io::Result<bool> {
     // The deadline keeps it from reading any content.
     Ok(inspect_volume(path, Instant::now())?.is_some_and(|found| !found.empty))

@@ -88,7 +88,7 @@ impl KnownData {
         lock(&self.entries).get(name).cloned()
     }
 
-    /// Keeps other checks and changes away from one entry, while those on other disks go on.
+    /// Locks one entry, so that a hung disk does not block the others.
     pub(crate) async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
         let own = {
             let mut all = lock(&self.locks);

@@ -14,14 +14,14 @@ use muster_docker::{EngineError, Labelled};
 use muster_logic::volumes::missing::{Need, Users, describe};
 use muster_model::{DataLoss, is_path_name, is_within};
 
-/// The occasion for [`Storage::review`].
+/// How the data is being used when [`Storage::review`] checks it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Occasion {
     /// A container is about to start. If it can write, the sequence number is raised.
     Start,
-    /// A container has been created with the data, so what is there can be recorded if nothing is known.
+    /// A container mounts the data. Its identity is recorded on first sight.
     InUse,
-    /// Like `InUse`, and one that can write to it is running. It would not see another folder at the path.
+    /// A running container mounts it read-write, and would keep the old folder if the path were replaced.
     Written,
     /// No container has mounted it yet.
     Unused,
@@ -106,7 +106,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Returns the mount points of the disks that this host has data on, without those that are missing some.
+    /// Returns the mount points of this host's data disks, excluding those with missing data.
     pub fn disks(&self) -> BTreeSet<String> {
         let (all, missing) = (self.known.all(), self.missing());
         let disk = |entry: &Entry| Some(entry.identity.as_ref()?.disk.clone());
@@ -121,7 +121,7 @@ impl Storage {
         self.record(name, true, Users::new()).await
     }
 
-    /// Records the disk with a folder of muster's own.
+    /// Records which disk holds one of muster's own folders.
     pub(crate) async fn note_disk(&self, path: &str) -> Result<(), StorageError> {
         let _guard = self.known.lock(path).await;
         self.record(path, false, Users::new()).await
@@ -184,7 +184,7 @@ impl Storage {
         lock(&self.known.missing).clone()
     }
 
-    /// Stops reporting missing data other than this.
+    /// Stops reporting missing data that is not in `needed`.
     pub fn retain_missing(&self, needed: &BTreeSet<&String>) {
         lock(&self.known.missing).retain(|name, _| needed.contains(name));
     }
@@ -229,7 +229,7 @@ impl Storage {
         Ok(self.volume(name).await?.and_then(|volume| volume.plain_folder()))
     }
 
-    /// Makes what is on the disk the known state of some data.
+    /// Records the current on-disk identity.
     async fn record(&self, name: &str, advance: bool, users: Users) -> Result<(), StorageError> {
         let Some(path) = self.path_of(name).await? else { return Ok(()) };
         let found = self.on_known(name, move |_| Identity::take(&path, advance)).await?;

@@ -117,7 +117,7 @@ impl Mark {
                 return Likeness::Older;
             }
             (Some(known), now) => now.is_some_and(|now| now.id == known.id),
-            // Some file systems number their inodes anew at each mount.
+            // Some file systems renumber inodes on every mount.
             (None, _) if self.created.is_some() => self.created == found.created,
             (None, _) => self.inode == found.inode,
         };

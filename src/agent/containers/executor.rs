@@ -299,7 +299,7 @@ impl Executor {
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin().await;
-        // From here on, the host reports the replica even if `down` removes it.
+        // Report before checking, so that a concurrent `down` either cancels this start or waits for it.
         progress.report(Phase::Running).await;
         check_assigned(&progress.core, &run.replica, run.generation).await?;
         let started = match is_adopted {
@@ -312,8 +312,8 @@ impl Executor {
         Err(Failure { reason, ..failure })
     }
 
-    /// Mounts the anonymous volumes of the previous container on this host, which must have stopped. Returns them, and
-    /// adds them to `needs`.
+    /// Reuses the previous container's anonymous volumes, adds them to `needs` and returns them. That container must
+    /// have stopped.
     async fn keep_anonymous(
         &self,
         container: &mut CreateContainer,
@@ -353,7 +353,7 @@ pub(super) fn tail(output: &str) -> String {
     last.map(|line| format!(" ({line})")).unwrap_or_default()
 }
 
-/// Fails if the plan no longer has a replica.
+/// Fails if this generation of the replica is no longer in the plan.
 async fn check_assigned(
     core: &CoreHandle,
     replica: &ReplicaId,

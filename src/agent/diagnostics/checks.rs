@@ -135,7 +135,7 @@ impl Agent {
     }
 }
 
-/// Reports the disks with data that are full, or nearly so.
+/// Reports data disks that are full or nearly full.
 async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
     let check = |disk: String| {
         let space = muster_doctor::space_of(disk.as_ref())?;

@@ -39,7 +39,7 @@ pub(crate) async fn needs_of(
     found.ok_or_else(|| Failure::waiting("it may not start on this host now".to_owned()))
 }
 
-/// Returns the same for its anonymous volumes with these names. Those of several replicas are disposable.
+/// Like [`needs_of`], for anonymous volumes. They are disposable if the service has several replicas.
 pub(crate) async fn anonymous_needs(
     core: &CoreHandle,
     replica: &ReplicaId,
@@ -64,7 +64,7 @@ pub(crate) async fn check_start(
 ) -> Result<(), Failure> {
     for (name, need) in needs {
         let mut missing = storage.review(name, need, Occasion::Start).await?;
-        if missing.is_some() && handle_deletion(core, storage, name).await? {
+        if missing.is_some() && handle_offline_change(core, storage, name).await? {
             missing = storage.review(name, need, Occasion::Start).await?;
         }
         if let Some(reason) = missing {
@@ -90,9 +90,9 @@ pub(crate) async fn record_new(storage: &Storage, needs: &Needs) {
     }
 }
 
-/// Deals with missing data that a user has deleted or restored while its apps were down. After `down -v`, gives it up and returns
-/// true.
-async fn handle_deletion(
+/// Handles data that a user deleted or restored while its apps were down. Returns true if it was forgotten because of
+/// `down -v`.
+async fn handle_offline_change(
     core: &CoreHandle,
     storage: &Storage,
     name: &str,
@@ -179,12 +179,12 @@ impl Cluster {
 
     async fn review(&self, name: &str, need: &Need, occasion: Occasion) -> Result<(), Failure> {
         if self.storage.review(name, need, occasion).await?.is_some() {
-            handle_deletion(&self.core, &self.storage, name).await?;
+            handle_offline_change(&self.core, &self.storage, name).await?;
         }
         Ok(())
     }
 
-    /// Takes data off the list that has been deleted, and that no app will look for.
+    /// Drops the entries of deleted data that no app needs.
     async fn unlist_deleted(&self, needs: &Needs) -> Result<(), ApiError> {
         let mut unused = self.storage.known();
         unused.retain(|name, _| !needs.contains_key(name) && !self.mover.is_changing(name));

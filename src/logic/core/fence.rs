@@ -317,7 +317,7 @@ fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>)
     membership.last_majority(members).is_some_and(|last| now.since(last) < SLOW.contact)
 }
 
-/// Returns the moves away from this host whose volumes a copy may take over if it fails first.
+/// Returns this host's outgoing moves of volumes with automatic failover.
 fn leaving(view: &ClusterView<'_>) -> Vec<Move> {
     let mut all = moves::in_progress(view);
     all.retain(|one| one.from == *view.me && one.spec.standby.is_some_and(|rules| rules.auto));

@@ -21,7 +21,7 @@ const WITHDRAWAL_DELAY: Duration = Duration::from_secs(10);
 /// Timers for missing data.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MissingData {
-    /// Since when each group that could fail over has been incomplete, by its name.
+    /// When each failover candidate went missing, by group name.
     since: BTreeMap<String, Moment>,
     /// Volumes that were given up, and when their services may start again.
     withdrawn: BTreeMap<String, Moment>,
@@ -83,7 +83,7 @@ impl MissingData {
         due.chain(self.withdrawn.values().copied()).filter(|at| *at > now).min()
     }
 
-    /// Returns the groups whose disk has had the time to be mounted, and that a copy can take over.
+    /// Returns the groups whose grace period has expired and that have a usable standby copy.
     fn due_groups(&mut self, now: Moment, view: &ClusterView<'_>) -> Vec<Group> {
         let own = view.hosts.get(view.me).filter(|own| !own.facts.missing_data.is_empty());
         let Some(own) = own else {

@@ -163,17 +163,21 @@ pub fn has_given_up(view: &ClusterView<'_>, host: &HostId, group: &Group) -> boo
 /// Returns true if all apps that used some data have been removed with `down -v` since. They count as new, so the user
 /// may have deleted a path or an external volume to start over.
 pub fn is_released(view: &ClusterView<'_>, users: &Users) -> bool {
-    all_had(view, users, |one| one.intent == Intent::RemoveWithVolumes)
+    all_have_later_revision(view, users, |one| one.intent == Intent::RemoveWithVolumes)
 }
 
 /// Returns true if all apps that used some data have been down or stopped since.
 pub fn has_been_down(view: &ClusterView<'_>, users: &Users) -> bool {
-    all_had(view, users, |one| {
+    all_have_later_revision(view, users, |one| {
         one.intent != Intent::Run || one.deployments.values().all(|it| it.held.is_some())
     })
 }
 
-fn all_had(view: &ClusterView<'_>, users: &Users, matches: fn(&SealedRevision) -> bool) -> bool {
+fn all_have_later_revision(
+    view: &ClusterView<'_>,
+    users: &Users,
+    matches: fn(&SealedRevision) -> bool,
+) -> bool {
     let has_had = |(app, sequence): (&AppName, &u64)| {
         let mut revisions = view.state.revisions(app).map(|(_, revision)| revision);
         revisions.any(|one| one.sequence > *sequence && matches(one))
@@ -188,7 +192,7 @@ pub fn is_expected(view: &ClusterView<'_>, name: &str, users: &Users) -> bool {
         && !is_released(view, users)
 }
 
-/// Describes missing data, and how to go on.
+/// Describes missing data, with the remedy.
 pub fn describe(name: &str, reason: &str) -> String {
     format!("`{name}` {reason}; {}", remedy(name))
 }

@@ -1,4 +1,4 @@
-//! The status of replicas that are no longer assigned to this host, or not yet.
+//! The status of replicas that the current plan does not assign to this host.
 
 use std::collections::BTreeMap;
 

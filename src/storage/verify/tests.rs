@@ -47,7 +47,7 @@ impl Fixture {
     }
 }
 
-/// Copies a folder to a new one with a later creation time, which only advances with the kernel's tick.
+/// Copies a folder, retrying until the creation times differ: timestamps only advance once per kernel tick.
 fn copy_with_attributes(from: &Path, to: &Path) {
     let created = |path: &Path| fs::metadata(path).unwrap().created().unwrap();
     while !to.exists() || created(to) == created(from) {

@@ -1,4 +1,4 @@
-//! Habits of servers that cannot be installed, as their users report them. `tests/cluster` has real servers.
+//! Mocks the reported quirks of S3 servers that the tests cannot run. `tests/cluster` uses real servers.
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Habit {
+enum Quirk {
     RefusesQuotes,
     IgnoresUnquotedTags,
     Throttles,
@@ -14,7 +14,7 @@ enum Habit {
 }
 
 /// Serves one object, whose ETag is the number of uploads.
-async fn serve(listener: TcpListener, habit: Habit) {
+async fn serve(listener: TcpListener, quirk: Quirk) {
     let (mut version, mut is_throttled) = (0, false);
     loop {
         let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -25,17 +25,17 @@ async fn serve(listener: TcpListener, habit: Habit) {
         stream.read_exact(&mut vec![0; length]).await.unwrap();
         let is_met = match header("if-match: ") {
             None => version == 0,
-            Some(tag) if habit == Habit::RefusesQuotes => tag == version.to_string(),
+            Some(tag) if quirk == Quirk::RefusesQuotes => tag == version.to_string(),
             Some(tag) => !tag.starts_with('"') || tag == format!("\"{version}\""),
         };
-        let status = match habit {
-            Habit::Redirects => 301,
+        let status = match quirk {
+            Quirk::Redirects => 301,
             _ if head.starts_with("GET") && version == 0 => 404,
             _ if head.starts_with("GET") => 200,
             _ if std::mem::take(&mut is_throttled) => 429,
             _ if !is_met => 412,
             _ => {
-                (version, is_throttled) = (version + 1, habit == Habit::Throttles);
+                (version, is_throttled) = (version + 1, quirk == Quirk::Throttles);
                 200
             }
         };
@@ -46,29 +46,29 @@ async fn serve(listener: TcpListener, habit: Habit) {
     }
 }
 
-/// Runs a test with a function that connects to the bucket.
-async fn with_server(habit: Habit, test: impl AsyncFnOnce(&dyn Fn() -> Bucket)) {
+/// Starts a mock server, and passes the test a client factory.
+async fn with_server(quirk: Quirk, test: impl AsyncFnOnce(&dyn Fn() -> Bucket)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}/bucket", listener.local_addr().unwrap());
     let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|key| (key.into(), "x".into()));
     let settings = Settings { environment: keys.into(), ..Settings::default() };
     let connect = || Bucket::new(&address, "cluster", &settings).unwrap();
     tokio::select! {
-        () = serve(listener, habit) => {}
+        () = serve(listener, quirk) => {}
         () = test(&connect) => {}
     }
 }
 
 #[tokio::test]
 async fn servers_that_refuse_quotes_or_throttle_pass_the_probe() {
-    for habit in [Habit::RefusesQuotes, Habit::Throttles] {
-        with_server(habit, async |connect| connect().check_conditions("a").await.unwrap()).await;
+    for quirk in [Quirk::RefusesQuotes, Quirk::Throttles] {
+        with_server(quirk, async |connect| connect().check_conditions("a").await.unwrap()).await;
     }
 }
 
 #[tokio::test]
 async fn outdated_upload_is_not_repeated_without_quotes() {
-    with_server(Habit::IgnoresUnquotedTags, async |connect| {
+    with_server(Quirk::IgnoresUnquotedTags, async |connect| {
         let mut slow = connect();
         slow.write("a", Vec::new()).await.unwrap();
         connect().write("a", Vec::new()).await.unwrap();
@@ -80,7 +80,7 @@ async fn outdated_upload_is_not_repeated_without_quotes() {
 
 #[tokio::test]
 async fn redirect_names_the_region() {
-    with_server(Habit::Redirects, async |connect| {
+    with_server(Quirk::Redirects, async |connect| {
         let error = connect().read("a").await.unwrap_err();
         assert_eq!(error.to_string(), "the bucket is in the region `eu-west-1`");
     })

@@ -10,7 +10,7 @@ const POOL: &str = "/srv/pool";
 const EVERY: &str = "x-standby: {every: 10s}";
 const AUTO: &str = "x-standby: {every: 10s, failover: auto}";
 
-/// An app with one service, which is named like it.
+/// An app with a single service of the same name.
 struct App<'c> {
     cluster: &'c Cluster,
     name: &'static str,

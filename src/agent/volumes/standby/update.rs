@@ -109,8 +109,8 @@ async fn attempt(
     let mut update =
         Update { cluster, order, location, journal: None, session: None, marks: Vec::new(), copy };
     let mut positions = update.create_parts(stored.as_ref()).await?;
-    if let Some((_, known)) =
-        baseline.filter(|(state, _)| Some(state) == stored.as_ref() && update.continues(state))
+    if let Some((_, known)) = baseline
+        .filter(|(state, _)| Some(state) == stored.as_ref() && update.has_same_source(state))
     {
         positions.clone_from(known);
     }
@@ -129,7 +129,7 @@ async fn attempt(
 
 impl Update<'_> {
     /// Returns true if a stored copy is of the same volumes on the same host.
-    fn continues(&self, stored: &StandbyCopy) -> bool {
+    fn has_same_source(&self, stored: &StandbyCopy) -> bool {
         let Order { volumes, from, number, .. } = self.order;
         (&stored.volumes, &stored.from, stored.number) == (volumes, from, *number)
     }
@@ -168,7 +168,7 @@ impl Update<'_> {
         stored: Option<StandbyCopy>,
         mut positions: Vec<Position>,
     ) -> Result<Option<(Baseline, Instant)>, UpdateError> {
-        let complete = stored.as_ref().filter(|stored| self.continues(stored));
+        let complete = stored.as_ref().filter(|stored| self.has_same_source(stored));
         let mut attempts = 1;
         let taken = loop {
             let (send, receive) =

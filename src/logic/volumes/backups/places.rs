@@ -7,7 +7,7 @@ use muster_model::{
     Revision, Snapshot, WallSeconds, folder_key, folder_of_key, is_path_name, relative_to,
 };
 
-/// The folders of an app, and the backed-up ones that it no longer has.
+/// An app's current folders, and former ones that still have backups.
 pub(super) struct Places<'s> {
     /// Prefix of the volumes that stand in for folders.
     prefix: String,

@@ -10,7 +10,7 @@ use muster_model::{HostId, Liveness, Revision, WallSeconds};
 
 /// Seconds for which the copy of a dead host still counts, because the host may only restart.
 const RESTART_GRACE_SECS: u64 = 900;
-/// Number of hosts with stalled updates above which no further one is tried. The cause is then likely at the source.
+/// With more stalled hosts than this, no new one is tried: the source is probably at fault.
 const STALLED_MAX: usize = 2;
 
 /// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous
