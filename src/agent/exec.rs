@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::Instant;
 
 use self::copy::{CopyOperation, CopySession, run};
 use self::fill_volume::{FillSession, fill};
@@ -38,7 +39,7 @@ use muster_model::{AppName, Container, ContainerState, Hook, ProjectRole, Replic
 
 /// Capacity of channels between two tasks, in frames.
 const FRAME_QUEUE_SIZE: usize = 4;
-/// Time within which a container that the coordinator knows becomes visible on its own host.
+/// Maximum time for which Docker and the cluster state disagree about a container that has just started.
 const CONTAINER_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -168,7 +169,7 @@ async fn authorize_exec(
     cluster.confine(principal, move |state, _| confine::check_console(state, &app, &name)).await
 }
 
-/// Returns the host of a replica, and the description for logs.
+/// Returns the host of a replica, and the description for logs. Waits briefly for one that is starting.
 async fn find(
     cluster: &Cluster,
     principal: &Principal,
@@ -185,8 +186,19 @@ async fn find(
         prefer_local,
         required,
     };
-    let find = move |core: &Core| target::find_replica(&core.view(), &selector);
-    let target = cluster.core.query(find).await?;
+    let deadline = Instant::now() + CONTAINER_VISIBLE_TIMEOUT;
+    let target = loop {
+        let selector = selector.clone();
+        let find = move |core: &Core| {
+            let view = core.view();
+            (target::find_replica(&view, &selector), target::is_starting(&view, &selector))
+        };
+        let (target, is_starting) = cluster.core.query(find).await?;
+        if target.is_ok() || !is_starting || Instant::now() >= deadline {
+            break target;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
     let replica = match &target {
         Ok(place) => format!("{service}/{}", place.replica.index),
         Err(_) => service.to_string(),

@@ -53,6 +53,20 @@ pub(super) struct ReplicaSelector {
     pub(super) required: RequiredState,
 }
 
+impl ReplicaSelector {
+    fn candidates<'a>(&self, view: &ClusterView<'a>) -> Vec<&'a Assignment> {
+        let plan = view.state.plan(&self.app);
+        let all = plan.map(|plan| plan.of_service(&self.service)).unwrap_or_default();
+        all.iter().filter(|it| self.index.is_none_or(|index| it.replica.index == index)).collect()
+    }
+}
+
+/// Returns true if a selected replica is being started. Its container may be running already.
+pub(super) fn is_starting(view: &ClusterView<'_>, selector: &ReplicaSelector) -> bool {
+    let candidates = selector.candidates(view);
+    candidates.iter().any(|it| view.status(it).is_some_and(|it| it.phase == Phase::Starting))
+}
+
 /// Returns the replica in which to run a command or copy files.
 ///
 /// # Errors
@@ -70,10 +84,7 @@ pub(super) fn find_replica(
         return Err(not_found(message, one_of(service.as_str(), known)));
     }
     let plan = view.state.plan(app);
-    let all = plan.map(|plan| plan.of_service(service)).unwrap_or_default();
-    let all =
-        all.iter().filter(|assignment| index.is_none_or(|index| assignment.replica.index == index));
-    let all: Vec<&Assignment> = all.collect();
+    let all = selector.candidates(view);
     let phase = |assignment: &Assignment| view.status(assignment).map(|status| status.phase);
     let is_suitable = |assignment: &&&Assignment| match required {
         RequiredState::Ready => view.status(assignment).is_some_and(|status| status.ready),
@@ -307,6 +318,25 @@ mod tests {
         cluster.report(|status| status.phase = Phase::Starting);
         let message = "no replica of `web` is running: it is starting";
         check(&cluster, "web", None, &format!("{message}; {message}"));
+    }
+
+    #[test]
+    fn only_the_selected_replica_counts_as_starting() {
+        let mut cluster = cluster();
+        cluster.report(|status| match status.replica.index {
+            1 => status.phase = Phase::Starting,
+            _ => status.phase = Phase::Backoff,
+        });
+        for (index, expected) in [(None, true), (Some(1), true), (Some(2), false)] {
+            let selector = ReplicaSelector {
+                app: app(),
+                service: "web".into(),
+                index,
+                prefer_local: true,
+                required: RequiredState::Running,
+            };
+            assert_eq!(cluster.look(|view| is_starting(view, &selector)), expected, "{index:?}");
+        }
     }
 
     #[test]
