@@ -15,11 +15,12 @@ use crate::monitoring::logs;
 use crate::volumes::standby::quiesce;
 use crate::{images, volumes};
 use muster_api::{
-    ApiError, ClusterEvent, EventsQuery, EventsReader, FollowItem, LogLine, LogsQuery, LogsReader,
-    Previous,
+    ApiError, ClusterEvent, EventsQuery, EventsReader, FollowItem, HostNote, LogLine, LogsQuery,
+    LogsReader, Previous,
 };
 use muster_docker::{BoxStream, stream_of};
-use muster_model::HostId;
+use muster_logic::core::Core;
+use muster_model::{HostId, Liveness};
 use muster_monitoring::events::{self, Item};
 use muster_swarm::{RecvStream, SendStream};
 use muster_views as views;
@@ -60,6 +61,17 @@ impl RemoteStream for EventsReader {
     }
 }
 
+/// Returns a note for each host whose agent is alive but cannot read the output of its containers.
+fn hosts_without_docker(core: &Core) -> Vec<HostNote> {
+    let view = core.view();
+    let alive = view.hosts.iter().filter(|(_, host)| host.liveness == Liveness::Alive);
+    let note = |host| HostNote {
+        host: view.host_name(host),
+        missing: Some("its Docker is unavailable".to_owned()),
+    };
+    alive.filter(|(_, host)| host.facts.engine_version.is_empty()).map(|(id, _)| note(id)).collect()
+}
+
 impl Agent {
     /// Streams the output of an app from all hosts.
     ///
@@ -78,8 +90,17 @@ impl Agent {
         }
         let (lines, inbox) = mpsc::channel(logs::QUEUE_SIZE);
         let mut local = logs::local(cluster, query.clone())?;
+        let mut notes = Vec::new();
+        if query.notes && query.access.is_none() {
+            notes = cluster.core.query(hosts_without_docker).await?;
+        }
         let local_lines = lines.clone();
         self.supervisor.spawn_until_stop("logs-here", async move {
+            for note in notes {
+                if local_lines.send(Ok(note.into())).await.is_err() {
+                    return;
+                }
+            }
             while let Some(line) = local.recv().await {
                 if local_lines.send(Ok(FollowItem::Line(line))).await.is_err() {
                     return;

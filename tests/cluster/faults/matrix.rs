@@ -91,6 +91,8 @@ fn row_03_killed_engine_recovers_its_containers() {
         nodes.iter().any(|node| node.name == "h2" && node.engine_version.is_empty())
     });
     assert!(cluster.is_running("h2", "agent"), "the agent does without");
+    let logs = cluster.muster("h1", &["-p", "page", "logs"]);
+    assert!(logs.stderr.contains("`h2`: its Docker is unavailable"), "{}", logs.stderr);
     up(&cluster, "h2", 4);
     cluster.control(&["boot", "h2"]);
     await_convergence(&cluster, 4);
