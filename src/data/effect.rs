@@ -1,0 +1,108 @@
+//! The work that a ledger asks of its host.
+
+use crate::copies::fetches;
+use crate::epoch::{Epochs, Host};
+use crate::ledger::{Holding, Role};
+use crate::operation::{Kind, Operation, Stage};
+use crate::view::View;
+
+/// Work on the files of a set. It can be interrupted at any point and repeated, and its result must be on disk before it
+/// is reported. Only one effect may run on a member at a time.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Effect<H> {
+    /// What to do.
+    pub action: Action<H>,
+    /// The members to do it to.
+    pub members: Epochs<H>,
+    /// Serial number of this host's operation that it is part of.
+    pub operation: Option<u64>,
+}
+
+/// What an effect does.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Action<H> {
+    /// Stops all users.
+    Stop,
+    /// Copies the originals for a capture, while they may be changing.
+    Precopy,
+    /// Completes the capture.
+    Capture,
+    /// Stages the content that replaces the originals.
+    Stage,
+    /// Sets each original aside, and puts its staged content in its place.
+    Exchange,
+    /// Stages the differences between the copy and the originals at one moment. The source has to check
+    /// [`View::serves`] at that moment.
+    Fetch {
+        /// The owner.
+        from: H,
+        /// Why.
+        purpose: Purpose,
+    },
+    /// Applies the staged differences to the copy.
+    Apply,
+    /// Turns the copy into the originals.
+    Install,
+    /// Turns the originals into a copy.
+    Demote,
+    /// Sets originals and copies aside, where users can recover them.
+    SetAside,
+    /// Deletes the originals.
+    Delete,
+}
+
+/// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Purpose {
+    /// To be ready for a takeover.
+    Standby,
+    /// For the owner's move with this serial number, while the users run.
+    Warmup(u64),
+    /// For the owner's move with this serial number, after the users have stopped.
+    Final(u64),
+}
+
+/// Returns all work that is left. It follows from the ledgers alone, so a restart forgets none.
+pub(crate) fn pending<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
+    let mut all: Vec<Effect<H>> = view.ledger.holdings.iter().filter_map(of_holding).collect();
+    // An owner that resigns stops its users first.
+    let is_resigning = |operation: &&Operation<H>| {
+        let mut holdings =
+            operation.request.epochs.keys().filter_map(|id| view.ledger.holding(*id));
+        holdings.any(|holding| holding.role == Role::Resigning)
+    };
+    all.extend(
+        view.ledger.open_operations().filter(|it| !is_resigning(it)).filter_map(of_operation),
+    );
+    all.extend(fetches(view).into_iter().filter(|fetch| view.can_receive(&fetch.members)));
+    all
+}
+
+fn of_holding<H: Host>(Holding { members, role }: &Holding<H>) -> Option<Effect<H>> {
+    let action = match role {
+        Role::Resigning => Action::Stop,
+        Role::Demoting => Action::Demote,
+        Role::Applying(_) => Action::Apply,
+        Role::Installing => Action::Install,
+        Role::Retiring => Action::SetAside,
+        Role::Owner | Role::Deleting | Role::Copy(_) => return None,
+    };
+    Some(Effect { action, members: members.clone(), operation: None })
+}
+
+fn of_operation<H: Host>(operation: &Operation<H>) -> Option<Effect<H>> {
+    let Operation { request, serial, committed, stage, .. } = operation;
+    let action = match (stage, &request.kind) {
+        (Stage::Preparing, Kind::Capture) => Action::Precopy,
+        (Stage::Preparing, Kind::Replace) => Action::Stage,
+        (Stage::Stopping, _) => Action::Stop,
+        (Stage::Capturing, _) => Action::Capture,
+        (Stage::Exchanging, _) => Action::Exchange,
+        (Stage::Deleting, Kind::Delete { set_aside: false, .. }) => Action::Delete,
+        (Stage::Deleting, _) => Action::SetAside,
+        (Stage::Preparing | Stage::Sealed | Stage::Confirming | Stage::Ended(_), _) => return None,
+    };
+    let mut members = if committed.is_empty() { &request.epochs } else { committed }.clone();
+    members.retain(|id, _| operation.affects(*id));
+    Some(Effect { action, members, operation: Some(*serial) })
+}

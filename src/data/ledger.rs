@@ -1,0 +1,178 @@
+//! What a host stores and publishes: the files that it holds, its votes and its operations.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::effect::Purpose;
+use crate::epoch::{DataId, Epoch, Epochs, Host};
+use crate::operation::Operation;
+
+/// The record of one host. It has to be written atomically, and be on disk before it is published.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Ledger<H> {
+    /// The sets that it has files of. They share no member.
+    pub holdings: Vec<Holding<H>>,
+    /// Its votes on the data that it holds or has held, and on all data with automatic failover.
+    pub votes: Votes<H>,
+    /// Open and recent operations, oldest first.
+    pub operations: Vec<Operation<H>>,
+    /// Moves to this host for which it could not store the files, by source and serial number.
+    pub declined: BTreeSet<(H, u64)>,
+    /// The highest term that it has claimed. It never claims one twice.
+    pub term: u64,
+}
+
+/// A host's files of one set.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Holding<H> {
+    /// The members, with the epochs that the files are from.
+    pub members: Epochs<H>,
+    /// What the files are.
+    pub role: Role,
+}
+
+/// The state of a host's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Role {
+    /// The original.
+    Owner,
+    /// An original that is missing or superseded. Its users are being stopped.
+    Resigning,
+    /// An original that has moved away, and is becoming a copy.
+    Demoting,
+    /// An original that is deleted once no copy can take over.
+    Deleting,
+    /// A complete copy.
+    Copy(Standby),
+    /// A copy that is torn until the fetched changes are applied.
+    Applying(Standby),
+    /// A copy that is becoming the original.
+    Installing,
+    /// Files that no longer count, and are being set aside.
+    Retiring,
+}
+
+/// Properties of a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Standby {
+    /// Orders the copies of one epoch.
+    pub sequence: u64,
+    /// Why it was last updated.
+    pub purpose: Purpose,
+    /// Whether it is on its disk and not overdue.
+    pub is_fit: bool,
+}
+
+/// A host's votes.
+pub type Votes<H> = BTreeMap<DataId, Vote<H>>;
+
+/// Whom a host backs.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Vote<H> {
+    /// The location for which its heartbeats are a lease, unless there is a claim.
+    pub location: Location<H>,
+    /// The takeover that it has voted for. Binding until the claimant wins or withdraws.
+    pub claim: Option<Epoch<H>>,
+}
+
+/// Where data is in an epoch. The greater one is newer.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Location<H> {
+    /// The epoch.
+    pub epoch: Epoch<H>,
+    /// Whether the owner may still write.
+    pub status: Status,
+    /// The host with the original.
+    pub owner: H,
+    /// Whether a copy may take over without a command.
+    pub auto: bool,
+}
+
+/// Whether an owner may still write in its epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Status {
+    /// It may.
+    Active,
+    /// It has stopped the users, and returned its lease.
+    Resigned,
+    /// A user has deleted the data.
+    Deleted,
+}
+
+impl<H> Default for Ledger<H> {
+    fn default() -> Self {
+        Self {
+            holdings: Vec::new(),
+            votes: Votes::new(),
+            operations: Vec::new(),
+            declined: BTreeSet::new(),
+            term: 0,
+        }
+    }
+}
+
+impl<H: Host> Ledger<H> {
+    /// Returns the holding that contains a member.
+    pub fn holding(&self, id: DataId) -> Option<&Holding<H>> {
+        self.holdings.iter().find(|holding| holding.members.contains_key(&id))
+    }
+
+    /// Returns the role of the holding that has exactly these members and epochs.
+    pub(crate) fn role_of(&self, members: &Epochs<H>) -> Option<Role> {
+        self.holdings.iter().find(|holding| holding.members == *members).map(|it| it.role)
+    }
+
+    /// Returns the open operation on a member.
+    pub fn operation(&self, id: DataId) -> Option<&Operation<H>> {
+        self.open_operations().find(|operation| operation.request.epochs.contains_key(&id))
+    }
+
+    pub(crate) fn open_operations(&self) -> impl Iterator<Item = &Operation<H>> {
+        self.operations.iter().filter(|operation| operation.outcome().is_none())
+    }
+
+    pub(crate) fn location(&self, id: DataId) -> Option<&Location<H>> {
+        self.votes.get(&id).map(|vote| &vote.location)
+    }
+
+    pub(crate) fn claim(&self, id: DataId) -> Option<&Epoch<H>> {
+        self.votes.get(&id)?.claim.as_ref()
+    }
+
+    /// Takes members out of their holdings.
+    pub(crate) fn release(&mut self, members: &Epochs<H>) {
+        for holding in &mut self.holdings {
+            holding.members.retain(|id, _| !members.contains_key(id));
+        }
+        self.holdings.retain(|holding| !holding.members.is_empty());
+    }
+
+    /// Makes members a holding of their own.
+    pub(crate) fn hold(&mut self, members: Epochs<H>, role: Role) {
+        self.release(&members);
+        if !members.is_empty() {
+            self.holdings.push(Holding { members, role });
+            self.holdings.sort_by_key(|holding| holding.members.keys().next().copied());
+        }
+    }
+
+    /// Votes for a location. That settles any claim up to its epoch.
+    pub(crate) fn back(&mut self, id: DataId, location: Location<H>) {
+        let claim = self.claim(id).filter(|claim| **claim > location.epoch).cloned();
+        self.votes.insert(id, Vote { location, claim });
+    }
+
+    /// Begins the next epoch of each member, with a changed location. Returns the new epochs.
+    pub(crate) fn advance(
+        &mut self,
+        members: &Epochs<H>,
+        change: impl Fn(DataId, &mut Location<H>),
+    ) -> Epochs<H> {
+        for (id, epoch) in members {
+            let Some(mut location) = self.location(*id).cloned() else { continue };
+            location.epoch = epoch.next();
+            change(*id, &mut location);
+            self.back(*id, location);
+        }
+        members.iter().map(|(id, epoch)| (*id, epoch.next())).collect()
+    }
+}

@@ -1,0 +1,149 @@
+//! The transition function.
+
+use std::collections::BTreeSet;
+
+use crate::effect::{Action, Effect, Purpose, pending};
+use crate::epoch::{DataId, Host};
+use crate::ledger::{Holding, Ledger, Role, Standby};
+use crate::operation::{Outcome, Request, RequestId, Stage};
+use crate::requests::{self, Refusal};
+use crate::view::View;
+use crate::{copies, ownership, stages, votes};
+
+/// A reason to take a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Input<H> {
+    /// The agent has started, or the view has changed.
+    Observed,
+    /// This host has created or found data that has no owner yet. It becomes one set.
+    Adopt(BTreeSet<DataId>),
+    /// A user has asked for an operation.
+    Submit(Request<H>),
+    /// A user has asked to abandon one.
+    Cancel(RequestId),
+    /// An effect other than a fetch has succeeded.
+    Done(Effect<H>),
+    /// A fetch has succeeded, with the sequence number that the source gave it.
+    Fetched(Effect<H>, u64),
+    /// An effect has failed. It stays pending unless its operation can be abandoned.
+    Failed(Effect<H>),
+}
+
+/// Returns this host's next ledger, and all effects that are pending in it. The caller stores the ledger, stops effects
+/// that are no longer listed, and then starts the new ones.
+///
+/// # Errors
+///
+/// If a request is refused.
+pub fn step<H: Host>(
+    view: &View<'_, H>,
+    input: &Input<H>,
+) -> Result<(Ledger<H>, Vec<Effect<H>>), Refusal> {
+    // An input is judged by everything that is known when it arrives.
+    let mut ledger = settle(view, view.ledger.clone());
+    if *input != Input::Observed {
+        let mut changed = ledger.clone();
+        apply(&view.with(&ledger), &mut changed, input)?;
+        ledger = settle(view, changed);
+    }
+    let effects = pending(&view.with(&ledger));
+    Ok((ledger, effects))
+}
+
+fn apply<H: Host>(
+    view: &View<'_, H>,
+    ledger: &mut Ledger<H>,
+    input: &Input<H>,
+) -> Result<(), Refusal> {
+    match input {
+        Input::Observed => {}
+        Input::Adopt(ids) => requests::adopt(view, ledger, ids)?,
+        Input::Submit(request) => requests::accept(view, ledger, request)?,
+        Input::Cancel(id) => requests::cancel(ledger, *id)?,
+        Input::Done(effect) | Input::Fetched(effect, _) | Input::Failed(effect)
+            if !pending(view).contains(effect) => {}
+        Input::Done(effect) => succeed(view, ledger, effect),
+        Input::Fetched(Effect { action, members, .. }, sequence) => {
+            if let Action::Fetch { purpose, .. } = action {
+                let copy = Standby { sequence: *sequence, purpose: *purpose, is_fit: true };
+                ledger.hold(members.clone(), Role::Applying(copy));
+            }
+        }
+        Input::Failed(effect) => fail(view, ledger, effect),
+    }
+    Ok(())
+}
+
+fn succeed<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, effect: &Effect<H>) {
+    let Effect { members, operation, .. } = effect;
+    if let Some(operation) = view.ledger.open_operations().find(|it| Some(it.serial) == *operation)
+    {
+        return stages::finish_stage(ledger, operation, members);
+    }
+    match view.ledger.role_of(members) {
+        Some(Role::Resigning) => {
+            ownership::resign(ledger, members);
+            ledger.hold(members.clone(), Role::Owner);
+        }
+        Some(Role::Demoting) => {
+            let copy = Standby { sequence: 0, purpose: Purpose::Standby, is_fit: true };
+            ledger.hold(members.clone(), Role::Copy(copy));
+        }
+        Some(Role::Applying(copy)) => ledger.hold(members.clone(), Role::Copy(copy)),
+        Some(Role::Installing) => ledger.hold(members.clone(), Role::Owner),
+        Some(Role::Retiring) => ledger.release(members),
+        Some(Role::Owner | Role::Deleting | Role::Copy(_)) | None => {}
+    }
+}
+
+fn fail<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, effect: &Effect<H>) {
+    let operation = view.ledger.open_operations().find(|it| Some(it.serial) == effect.operation);
+    if let Some(operation) = operation.filter(|operation| operation.is_cancellable()) {
+        stages::enter(ledger, operation, Stage::Ended(Outcome::Failed));
+    }
+    if let Action::Fetch { from, purpose: Purpose::Warmup(serial) | Purpose::Final(serial) } =
+        &effect.action
+    {
+        ledger.declined.insert((from.clone(), *serial));
+    }
+}
+
+/// Applies the rules that need no input until none changes the ledger. Each rule sees the result of the one before.
+fn settle<H: Host>(view: &View<'_, H>, mut ledger: Ledger<H>) -> Ledger<H> {
+    let rules: [fn(&View<'_, H>, &mut Ledger<H>); 3] =
+        [update_operations, update_holdings, votes::update];
+    let mut next = ledger.clone();
+    while rules.iter().any(|rule| {
+        rule(&view.with(&ledger), &mut next);
+        next != ledger
+    }) {
+        ledger.clone_from(&next);
+    }
+    ledger
+}
+
+fn update_operations<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>) {
+    view.ledger.open_operations().for_each(|operation| stages::update(view, ledger, operation));
+    ledger.declined.retain(|(source, serial)| {
+        let source = view.peer(source);
+        source.is_some_and(|peer| peer.ledger.open_operations().any(|it| it.serial == *serial))
+    });
+}
+
+fn update_holdings<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>) {
+    for holding @ Holding { members, role } in &view.ledger.holdings {
+        match role {
+            Role::Owner | Role::Installing => ownership::update(view, ledger, holding),
+            Role::Copy(copy) => copies::update(view, ledger, members, *copy),
+            // A takeover has ended the deletion.
+            Role::Deleting if members.keys().all(|id| view.ledger.operation(*id).is_none()) => {
+                ledger.hold(members.clone(), Role::Retiring);
+            }
+            Role::Deleting
+            | Role::Resigning
+            | Role::Demoting
+            | Role::Applying(_)
+            | Role::Retiring => {}
+        }
+    }
+}
