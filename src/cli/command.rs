@@ -166,7 +166,7 @@ pub(super) async fn dispatch(
         Command::Wait(args) => wait::run(args, project, context).await,
         Command::Port(args) => port::run(args, project, context).await,
         Command::Volumes(args) => volumes::run(args, project, context).await,
-        Command::Volume(args) => volume::run(args, context).await,
+        Command::Volume(args) => volume::run(args, project, context).await,
         Command::Backup(args) => backup::run(args, context).await,
         Command::Restore(args) => restore::run(args, project, context).await,
         Command::Ingress(args) => ingress::run(args, context).await,

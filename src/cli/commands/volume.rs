@@ -60,13 +60,13 @@ enum VolumeCommand {
     Protect(protect::ProtectArgs),
 }
 
-pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: VolumeArgs, project: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
         VolumeCommand::Ls => ls(context).await,
         VolumeCommand::Rm { host, yes, volumes } => {
             let mut names = Vec::new();
             for volume in volumes {
-                names.push(resolve(volume, context).await?);
+                names.push(resolve(volume, &project, context).await?);
             }
             let request = RemoveVolumes { names, host, ..RemoveVolumes::default() };
             remove(request, yes, context).await
@@ -75,9 +75,9 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> CliResult {
             let request = RemoveVolumes { unused: true, dry_run, ..RemoveVolumes::default() };
             remove(request, yes, context).await
         }
-        VolumeCommand::Forget(args) => forget::run(args, context).await,
-        VolumeCommand::Mv(args) => mv::run(args, context).await,
-        VolumeCommand::Promote(args) => promote::run(args, context).await,
+        VolumeCommand::Forget(args) => forget::run(args, &project, context).await,
+        VolumeCommand::Mv(args) => mv::run(args, &project, context).await,
+        VolumeCommand::Promote(args) => promote::run(args, &project, context).await,
         VolumeCommand::Protect(args) => protect::run(args, context).await,
     }
 }
@@ -93,8 +93,12 @@ pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
 }
 
 /// Returns the name of the volume that stands in for a path such as `./data`. Any other result of [`data_name`] stays as
-/// it is. In a project folder, only the volumes of that project count.
-async fn resolve(name: String, context: &Context) -> Result<String, CliError> {
+/// it is. If a project is selected, only its volumes count.
+async fn resolve(
+    name: String,
+    project: &ProjectArgs,
+    context: &Context,
+) -> Result<String, CliError> {
     let here = std::env::current_dir()?;
     let folder = clean_path(&here.to_string_lossy());
     let Some(path) = relative_to(&name, &folder).filter(|_| is_path_name(&name)) else {
@@ -108,8 +112,9 @@ async fn resolve(name: String, context: &Context) -> Result<String, CliError> {
     }
     let mut found: Vec<&VolumeView> =
         all().filter(|it| it.folder.as_ref() == Some(&path)).collect();
-    if !found.is_empty() && muster_compose::has_project(&here) {
-        let app = load::app_name(&ProjectArgs::default())?;
+    if !found.is_empty()
+        && let Some(app) = load::selected_app(project)?
+    {
         found.retain(|view| view.volume.app.as_ref() == Some(&app));
         let other = folder_owner::other_project(&app, &here, &context.client()).await?;
         if let Some((other, view)) = other.zip(found.first()) {

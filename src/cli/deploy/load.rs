@@ -49,6 +49,29 @@ pub(crate) fn project_name(args: &ProjectArgs) -> Result<AppName, CliError> {
     Ok(AppName::new(name))
 }
 
+/// Like [`app_name`], but returns `None` if neither an option, a variable nor a Compose file selects an app.
+///
+/// # Errors
+///
+/// If the name is invalid, or the file cannot be loaded.
+pub(crate) fn selected_app(args: &ProjectArgs) -> Result<Option<AppName>, CliError> {
+    let options = options(args)?;
+    let is_selected =
+        is_named(&options) || has_file(&options) || options.project_directory.is_some();
+    is_selected.then(|| app_name(args)).transpose()
+}
+
+fn is_named(options: &LoadOptions) -> bool {
+    options.project_name.is_some() || options.environment.contains_key("COMPOSE_PROJECT_NAME")
+}
+
+fn has_file(options: &LoadOptions) -> bool {
+    let directory = options.project_directory.clone().unwrap_or_default();
+    !options.files.is_empty()
+        || options.environment.contains_key("COMPOSE_FILE")
+        || options.working_directory.join(directory).ancestors().any(muster_compose::has_project)
+}
+
 /// Returns true if there is a Compose file with this service. With `-p`, commands also work without a file.
 ///
 /// # Errors
@@ -60,13 +83,7 @@ pub(crate) async fn has_service(
     client: &Client,
 ) -> Result<bool, CliError> {
     let options = options(args)?;
-    let start = options.working_directory.join(options.project_directory.unwrap_or_default());
-    let has_file = !options.files.is_empty()
-        || options.environment.contains_key("COMPOSE_FILE")
-        || start.ancestors().any(muster_compose::has_project);
-    let is_named =
-        options.project_name.is_some() || options.environment.contains_key("COMPOSE_PROJECT_NAME");
-    if is_named && !has_file {
+    if is_named(&options) && !has_file(&options) {
         return Ok(false);
     }
     let stored = stored_variables(client).await?.unwrap_or_default();

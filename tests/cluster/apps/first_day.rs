@@ -279,7 +279,15 @@ volumes: { cache: }
         .assert_exit(1, "if you renamed that folder, add `name: laptop`");
     laptop("MUSTER up").assert_exit(1, "would take it over");
     laptop("MUSTER run --rm --volume ./dumps:/dumps app true").assert_exit(1, "`muster cp`");
-    laptop("MUSTER down -v && MUSTER volume rm --yes ./data").success();
+    laptop("MUSTER down -v").success();
+    for other_app in [
+        "MUSTER -p staging",
+        "cd / && MUSTER -p staging",
+        "cd / && COMPOSE_PROJECT_NAME=staging MUSTER",
+    ] {
+        laptop(&format!("{other_app} volume rm --yes ./data")).assert_exit(1, "no host has volume");
+    }
+    laptop("MUSTER volume rm --yes ./data").success();
     assert!(!laptop("MUSTER volume ls -q").success().contains("laptop_"));
 }
 

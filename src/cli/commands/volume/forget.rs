@@ -1,6 +1,7 @@
 //! `muster volume forget`.
 
 use crate::Context;
+use crate::args::ProjectArgs;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::{printer, show, terminal};
@@ -27,11 +28,11 @@ pub(super) struct ForgetArgs {
     volumes: Vec<String>,
 }
 
-pub(super) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
+pub(super) async fn run(args: ForgetArgs, project: &ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let (client, mut names) = (context.client(), Vec::new());
     for volume in args.volumes {
-        names.push(super::resolve(volume, context).await?);
+        names.push(super::resolve(volume, project, context).await?);
     }
     let preview = ForgetData { names, host: args.host, dry_run: true };
     let plan = client.forget_data(&preview).await?;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::args::ProjectArgs;
 use crate::deploy::follow::Until;
 use crate::deploy::submit::{self, ApplyOutput, apply_until};
 use crate::deploy::volume_users::WaitArgs;
@@ -39,9 +40,9 @@ pub(crate) struct MoveArgs {
     pub(crate) host: String,
 }
 
-pub(super) async fn run(args: MoveArgs, context: &Context) -> CliResult {
+pub(super) async fn run(args: MoveArgs, project: &ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let args = MoveArgs { volume: super::resolve(args.volume, context).await?, ..args };
+    let args = MoveArgs { volume: super::resolve(args.volume, project, context).await?, ..args };
     let (app, applied) = move_volume(&args, &context.client(), context).await?;
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

@@ -1,6 +1,7 @@
 //! `muster volume promote`.
 
 use crate::Context;
+use crate::args::ProjectArgs;
 use crate::commands::backup::with_progress;
 use crate::deploy::volume_users::WaitArgs;
 use crate::errors::{CliResult, Outcome};
@@ -31,10 +32,10 @@ pub(super) struct PromoteArgs {
     host: Option<String>,
 }
 
-pub(super) async fn run(args: PromoteArgs, context: &Context) -> CliResult {
+pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let volume = super::resolve(args.volume, context).await?;
+    let volume = super::resolve(args.volume, project, context).await?;
     let preview = PromoteVolume { volume, host: args.host, dry_run: true };
     let found = client.promote_volume(&preview).await?;
     if args.dry_run && context.json {
