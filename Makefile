@@ -104,6 +104,7 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 	@$(call nextest,engine,tests/lab/engine.sh run 26)
 
 test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
+	@tests/lab/setup.sh --virtual
 	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
 	@$(if $(MUSTER),,$(CARGO) build --release --locked --package muster)
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true

@@ -6,7 +6,7 @@
 set -euo pipefail
 
 # Command and the package that brings it on Debian and Ubuntu, in the order of installation.
-readonly NEEDS=(
+NEEDS=(
   cc:gcc make:make curl:curl git:git
   ip:iproute2 iptables:iptables nft:nftables
   unshare:util-linux nsenter:util-linux setsid:util-linux flock:util-linux
@@ -23,8 +23,9 @@ readonly TOOLS=$REPOSITORY/target/dashboard-tools REQUIREMENTS=$REPOSITORY/tests
 
 usage() {
   cat >&2 <<'USAGE'
-usage: setup.sh [--check]
+usage: setup.sh [--check | --virtual]
   (nothing)   install what is missing
+  --virtual   also QEMU, for the virtual machine of `make test-machines`
   --check     only say what is missing; exit 1 when something is
 USAGE
   exit 2
@@ -128,7 +129,11 @@ check_rust() {
 
 main() {
   local packages package
-  [[ ${1:-} == '' || ${1:-} == --check ]] || usage
+  case ${1:-} in
+    '' | --check) ;;
+    --virtual) NEEDS+=(qemu-system-x86_64:qemu-system-x86) ;;
+    *) usage ;;
+  esac
   check_rust
   [[ $(uname -s) == Linux ]] || fail "the lab needs Linux; \`make check\` runs everything else"
   packages=$(missing_packages)
