@@ -1,8 +1,7 @@
 //! Decides whether this host may write its data, and whether it may send it to another host.
 
-use crate::effect::Purpose;
 use crate::epoch::{DataId, Epoch, Epochs, Host};
-use crate::ledger::{Role, Status, Votes};
+use crate::ledger::{Purpose, Role, Status, Votes};
 use crate::operation::{Kind, Stage};
 use crate::view::{Contact, View};
 

@@ -1,8 +1,8 @@
 //! What a host does with a copy: updates it, receives a move into it, or takes over with it.
 
-use crate::effect::{Action, Effect, Purpose};
+use crate::effect::{Action, Effect};
 use crate::epoch::{DataId, Epoch, Epochs, Host, overlap};
-use crate::ledger::{Holding, Ledger, Location, Role, Standby, Status};
+use crate::ledger::{Holding, Ledger, Location, Purpose, Role, Standby, Status};
 use crate::operation::{Kind, Stage};
 use crate::view::{Peer, View};
 

@@ -2,7 +2,7 @@
 
 use crate::copies::fetches;
 use crate::epoch::{Epochs, Host};
-use crate::ledger::{Holding, Role};
+use crate::ledger::{Holding, Purpose, Role};
 use crate::operation::{Kind, Operation, Stage};
 use crate::view::View;
 
@@ -49,17 +49,6 @@ pub enum Action<H> {
     SetAside,
     /// Deletes the originals.
     Delete,
-}
-
-/// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Purpose {
-    /// To be ready for a takeover.
-    Standby,
-    /// For the owner's move with this serial number, while the users run.
-    Warmup(u64),
-    /// For the owner's move with this serial number, after the users have stopped.
-    Final(u64),
 }
 
 /// Returns all work that is left. It follows from the ledgers alone, so a restart forgets none.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::effect::Purpose;
 use crate::epoch::{DataId, Epoch, Epochs, Host};
 use crate::operation::Operation;
 
@@ -60,6 +59,17 @@ pub struct Standby {
     pub purpose: Purpose,
     /// Whether it is on its disk and not overdue.
     pub is_fit: bool,
+}
+
+/// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Purpose {
+    /// To be ready for a takeover.
+    Standby,
+    /// For the owner's move with this serial number, while the users run.
+    Warmup(u64),
+    /// For the owner's move with this serial number, after the users have stopped.
+    Final(u64),
 }
 
 /// A host's votes.

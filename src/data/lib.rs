@@ -20,9 +20,9 @@ mod view;
 mod votes;
 
 pub use access::Blocked;
-pub use effect::{Action, Effect, Purpose};
+pub use effect::{Action, Effect};
 pub use epoch::{DataId, Epoch, Epochs, Host};
-pub use ledger::{Holding, Ledger, Location, Role, Standby, Status, Vote, Votes};
+pub use ledger::{Holding, Ledger, Location, Purpose, Role, Standby, Status, Vote, Votes};
 pub use operation::{Kind, Operation, Outcome, Request, RequestId, Stage};
 pub use requests::Refusal;
 pub use step::{Input, step};

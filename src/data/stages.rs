@@ -1,9 +1,8 @@
 //! Takes an accepted operation from stage to stage. Each kind commits with one write, which begins a new epoch.
 
 use crate::copies::has_copy;
-use crate::effect::Purpose;
 use crate::epoch::{DataId, Epoch, Epochs, Host};
-use crate::ledger::{Ledger, Role, Status};
+use crate::ledger::{Ledger, Purpose, Role, Status};
 use crate::operation::{Kind, Operation, Outcome, Stage};
 use crate::view::View;
 

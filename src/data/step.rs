@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::effect::{Action, Effect, Purpose, pending};
+use crate::effect::{Action, Effect, pending};
 use crate::epoch::{DataId, Host};
-use crate::ledger::{Holding, Ledger, Role, Standby};
+use crate::ledger::{Holding, Ledger, Purpose, Role, Standby};
 use crate::operation::{Outcome, Request, RequestId, Stage};
 use crate::requests::{self, Refusal};
 use crate::view::View;
@@ -110,8 +110,7 @@ fn fail<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, effect: &Effect<H>)
 
 /// Applies the rules that need no input until none changes the ledger. Each rule sees the result of the one before.
 fn settle<H: Host>(view: &View<'_, H>, mut ledger: Ledger<H>) -> Ledger<H> {
-    let rules: [fn(&View<'_, H>, &mut Ledger<H>); 3] =
-        [update_operations, update_holdings, votes::update];
+    let rules = [update_operations::<H>, update_holdings, votes::update];
     let mut next = ledger.clone();
     while rules.iter().any(|rule| {
         rule(&view.with(&ledger), &mut next);
