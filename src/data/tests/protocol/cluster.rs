@@ -87,7 +87,8 @@ impl Cluster {
             is_dead: false,
             is_wiped: false,
         };
-        Self { hosts: vec![Arc::new(host); n_hosts], history: History::default(), bug: None }
+        let shared = Arc::new(host);
+        Self { hosts: vec![shared; n_hosts], history: History::default(), bug: None }
     }
 
     pub(crate) fn with_witness(mut self) -> Self {
