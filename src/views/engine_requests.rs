@@ -69,27 +69,46 @@ const ANONYMOUS_PREFIX: &str = "anonymous:";
 /// successor on this host gets the same names, and so the data. Returns the named volumes.
 pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec<CreateVolume> {
     let CreateContainer { replica, spec, volumes, .. } = container;
-    let is_mounted = |target: &&String| {
-        spec.mounts.iter().any(|mount| clean_path(&mount.target) == clean_path(target))
-    };
-    let declared: Vec<&String> = image.volumes.iter().filter(|one| !is_mounted(one)).collect();
-    spec.mounts.extend(declared.into_iter().map(|target| Mount {
-        target: target.clone(),
-        read_only: false,
-        source: MountSource::Anonymous,
-    }));
+    spec.mounts.extend(declared_mounts(&spec.mounts, &image.volumes));
     let mut created = Vec::new();
     for mount in spec.mounts.iter_mut().filter(|mount| mount.source == MountSource::Anonymous) {
         let ReplicaId { app, service, index } = &*replica;
         let key = format!("{ANONYMOUS_PREFIX}{service}/{index}:{}", mount.target);
-        let hash = sha256_hex(mount.target.as_bytes());
-        let name = format!("{app}_{service}-{index}_{}", &hash[..12]);
+        let name = anonymous_name(replica, &mount.target);
         mount.source = MountSource::Volume { name: key.clone(), nocopy: false, subpath: None };
         volumes.insert(key.clone(), name.clone());
         let spec = VolumeSpec { name, ..VolumeSpec::default() };
         created.push(CreateVolume { app: app.to_string(), key, spec });
     }
     created
+}
+
+/// Returns the names that [`keep_anonymous`] gives to the volumes of a container with these mounts, whose image declares
+/// volumes at the paths `declared`.
+pub fn anonymous_names<'a>(
+    replica: &ReplicaId,
+    mounts: &[Mount],
+    declared: impl IntoIterator<Item = &'a String>,
+) -> Vec<String> {
+    let declared = declared_mounts(mounts, declared);
+    let all = mounts.iter().chain(&declared).filter(|mount| mount.source == MountSource::Anonymous);
+    all.map(|mount| anonymous_name(replica, &mount.target)).collect()
+}
+
+/// Returns the volumes of an image that no mount replaces.
+fn declared_mounts<'a>(
+    mounts: &[Mount],
+    declared: impl IntoIterator<Item = &'a String>,
+) -> Vec<Mount> {
+    let is_mounted = |target: &String| {
+        mounts.iter().any(|mount| clean_path(&mount.target) == clean_path(target))
+    };
+    let free = declared.into_iter().filter(|target| !is_mounted(target)).cloned();
+    free.map(|target| Mount { target, read_only: false, source: MountSource::Anonymous }).collect()
+}
+
+fn anonymous_name(ReplicaId { app, service, index }: &ReplicaId, target: &str) -> String {
+    format!("{app}_{service}-{index}_{}", &sha256_hex(target.as_bytes())[..12])
 }
 
 /// Returns the path in the container of a volume made by [`keep_anonymous`].
@@ -173,7 +192,9 @@ mod tests {
         };
         let volumes = ["/data", "/logs"].map(str::to_owned).into();
         let image = ImageInfo { id: String::new(), platform: String::new(), volumes };
+        let names = anonymous_names(&replica, &container.spec.mounts, &image.volumes);
         let created = keep_anonymous(&mut container, &image);
+        assert!(created.iter().map(|volume| &volume.spec.name).eq(&names));
         let found = created.iter().map(|volume| (volume.key.as_str(), volume.spec.name.as_str()));
         let expected = [
             ("anonymous:db/2:/cache", "shop_db-2_4f7cfe6fcd42"),

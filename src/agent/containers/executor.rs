@@ -75,7 +75,7 @@ impl Executor {
             Operation::Pull { containers } => self.pull(containers, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
-                check_restart(&progress.core, &self.storage, &container).await?;
+                check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
@@ -89,7 +89,7 @@ impl Executor {
                 self.run_pre_stop(&container, farewell, &progress.core).await;
                 self.engine.stop_within(&container, timeout).await?;
                 progress.report(Phase::Starting).await;
-                check_restart(&progress.core, &self.storage, &container).await?;
+                check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 self.start(&container, &progress.core).await
             }

@@ -8,13 +8,16 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::{BUSY_PERIOD, CoreHandle, IDLE_INTERVAL};
 use muster_api::{ApiError, ForgetData, MissingData};
+use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
+use muster_logic::plan::targets::spec_of;
 use muster_logic::volumes::folders::has_single_replica;
 use muster_logic::volumes::missing::{
     Need, describe, has_been_down, is_expected, is_released, local_needs, needs,
 };
-use muster_model::{ContainerState, Failure, Generation, ReplicaId, is_within};
+use muster_model::{Container, ContainerState, Failure, Generation, ReplicaId, is_within};
 use muster_storage::{Absence, Occasion, Storage};
+use muster_views::engine_requests::anonymous_names;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The same in an idle cluster, while nothing is missing.
@@ -54,6 +57,26 @@ pub(crate) async fn anonymous_needs(
     };
     let need = core.query(query).await.map_err(|error| Failure::from(error.message))?;
     Ok(names.into_iter().filter_map(|name| Some((name, need.clone()?))).collect())
+}
+
+/// Returns what an existing container needs, including its anonymous volumes.
+pub(super) async fn needs_of_container(
+    core: &CoreHandle,
+    engine: &dyn Engine,
+    container: &Container,
+) -> Result<Needs, Failure> {
+    let (replica, generation) = (container.replica.clone(), container.generation);
+    let mut needs = needs_of(core, &replica, generation).await?;
+    let declared = engine.image(&container.image).await?.map(|image| image.volumes);
+    let query = move |core: &Core| {
+        let plan = core.state().plan(&replica.app)?;
+        let own = plan.of_replica(&replica).iter().find(|one| one.generation == generation)?;
+        let spec = spec_of(core.state(), plan, own)?;
+        Some(anonymous_names(&replica, &spec.container.mounts, declared.iter().flatten()))
+    };
+    let names = core.query(query).await.map_err(|error| Failure::from(error.message))?;
+    needs.extend(anonymous_needs(core, &container.replica, names.unwrap_or_default()).await?);
+    Ok(needs)
 }
 
 /// Checks that data is there before a container starts. Docker would create an empty folder or volume in its place.

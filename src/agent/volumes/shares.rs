@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::missing;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::ApiError;
+use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::view::ClusterView;
@@ -61,17 +62,15 @@ async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> R
 pub(crate) async fn check_restart(
     core: &CoreHandle,
     storage: &Storage,
+    engine: &dyn Engine,
     id: &str,
 ) -> Result<(), Failure> {
     let id = id.to_owned();
-    let find = move |core: &Core| {
-        let found = core.machine().seen().container(&id)?;
-        Some((found.replica.clone(), found.generation))
-    };
+    let find = move |core: &Core| core.machine().seen().container(&id).cloned();
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {
-        Some((replica, generation)) => {
-            check_start(core, storage, &replica, generation).await?;
-            let needs = missing::needs_of(core, &replica, generation).await?;
+        Some(container) => {
+            check_start(core, storage, &container.replica, container.generation).await?;
+            let needs = missing::needs_of_container(core, engine, &container).await?;
             missing::check_start(core, storage, &needs).await
         }
         None => Err(Failure::from("its container no longer exists".to_owned())),
