@@ -113,14 +113,20 @@ fn slow_start(cluster: &Cluster) {
     let file = r#"services:
   web:
     image: busybox:1
-    command: sh -c 'echo $V >>/data/starts; sleep 8; exec httpd -f -p 80 -h /data'
+    command: sh -c 'echo $V >>/data/starts; sleep 8; until [ -e /data/go ]; do sleep 1; done; exec httpd -f -h /data'
     stop_signal: SIGKILL
     volumes: [data:/data]
     healthcheck: { test: "wget -qO- 127.0.0.1/starts", interval: 1s, retries: 2 }
 volumes: { data: }
 "#;
     let project = Project::new(cluster, "migrating", file);
-    project.run("V=1 MUSTER up").assert_exit(0, "its health check is failing: wget: ");
+    thread::scope(|scope| {
+        scope.spawn(|| project.run("V=1 MUSTER up 2>up.log").success());
+        wait_for("`up` shows the output of the check", LONG_TIMEOUT, || {
+            project.run("grep -q 'its health check is failing: wget: ' up.log").code == 0
+        });
+        project.run("touch /var/lib/docker/volumes/migrating_data/_data/go").success();
+    });
     project.run("V=2 MUSTER up").success();
     assert_eq!(project.run("V=2 MUSTER exec -T web cat /data/starts").success(), "1\n2");
 }

@@ -124,6 +124,22 @@ fn await_output(cluster: &Cluster, host: &str, line: &str, text: &str) {
 }
 
 #[test]
+fn lab_disks_lose_unsynced_writes_in_a_power_cut() {
+    let cluster = &with_disks(1, &["busybox:1"]);
+    // A `sync` anywhere on this machine saves the write, and needs another attempt.
+    wait_for("only the synced file survives", LONG_TIMEOUT, || {
+        sh(
+            cluster,
+            "h1",
+            "cd pool && rm -f unsynced && touch synced && sync -f . && echo >unsynced",
+        )
+        .success();
+        reboot(cluster, "h1", "plug");
+        sh(cluster, "h1", "cd pool && ls *synced").success() == "synced"
+    });
+}
+
+#[test]
 fn services_wait_for_their_disk_and_backups_fail_without_it() {
     let cluster = &with_disks(1, &["busybox:1", RESTIC]);
     let photos = App::start(cluster, "photos", "./data:/data", "");
@@ -132,7 +148,7 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
     cluster.shell("h1", &nas, set).success();
     weaken_key(cluster, &nas, "nas");
-    sh(cluster, "h1", "MUSTER backup run && echo lost >pool/photos/data/unsynced").success();
+    sh(cluster, "h1", "MUSTER backup run").success();
 
     reboot(cluster, "h1", "unplug");
     other.assert_runs("h1", "one");
@@ -187,6 +203,20 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     sh(cluster, "h1", up).assert_exit(3, "it is a mount point");
     let exclude = "MUSTER volume protect -y --off --exclude /srv/dataset/data && MUSTER backup run";
     sh(cluster, "h1", exclude).success();
+}
+
+#[test]
+fn existing_container_waits_for_its_anonymous_volume() {
+    let cluster = &with_disks(1, &["busybox:1"]);
+    let app = App::start(cluster, "unnamed", "/data", "");
+    let volume = "/var/lib/docker/volumes/unnamed_unnamed-1_*";
+    let empty = format!("MUSTER stop -p unnamed && cd {volume} && mv _data away && mkdir _data");
+    sh(cluster, "h1", &empty).success();
+    sh(cluster, "h1", "MUSTER start -p unnamed").assert_exit(3, "muster volume forget unnamed_");
+    assert!(cluster.containers("h1", "unnamed").is_empty());
+
+    sh(cluster, "h1", &format!("cd {volume} && rmdir _data && mv away _data")).success();
+    app.assert_runs("h1", "one");
 }
 
 #[test]
