@@ -68,9 +68,14 @@ pub(crate) fn stall_error(detail: &AppDetail) -> Option<CliError> {
     Some(CliError { kind: Kind::Cluster, complaints, excerpt: None })
 }
 
-/// Returns the error for an app with replicas that failed or keep failing.
+/// Returns the error for an app with replicas that failed or keep failing. Missing data comes first, as the likely cause:
+/// a worker crashes while its database waits for a disk.
 pub(crate) fn failure(detail: &AppDetail, app: &AppName) -> CliError {
-    failure_of(failed_replicas(detail), app)
+    let failed = failure_of(failed_replicas(detail), app);
+    let lacks_data = detail.replicas.iter().any(|it| it.stuck && it.missing_data.is_some());
+    let Some(mut cause) = stall_error(detail).filter(|_| lacks_data) else { return failed };
+    cause.complaints.extend(failed.complaints);
+    cause
 }
 
 /// Returns the error for these replicas.

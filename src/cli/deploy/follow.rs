@@ -403,6 +403,16 @@ mod tests {
         assert!(message.hint.is_some());
     }
 
+    #[test]
+    fn missing_data_is_reported_before_other_failures() {
+        let (app, mut waiting) = (AppName::new("shop"), detail(false, true));
+        assert_eq!(failure(&waiting, &app).kind, Kind::User);
+        waiting.replicas[0].missing_data = Some("shop_db".to_owned());
+        let error = failure(&waiting, &app);
+        assert_eq!(error.kind, Kind::Cluster);
+        assert!(error.complaints[0].message.starts_with("replica `web/1` cannot run"));
+    }
+
     fn submitted() -> Submitted {
         Submitted { revision: "r".into(), sequence: 2, changed: true, stored: 2, alive: 2 }
     }
