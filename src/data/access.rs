@@ -8,8 +8,8 @@ use crate::view::{Contact, View};
 /// Why a host may not write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Blocked {
-    /// Users that still run must be gone before other hosts count this one as [`Contact::Silent`].
-    #[error("waiting for more than half of the hosts to confirm that no other host has taken over")]
+    /// Running containers must have stopped before other hosts count this one as [`Contact::Silent`].
+    #[error("waiting for a majority of hosts to confirm that this host still owns the data")]
     NoLease,
     /// This host does not have the original.
     #[error("the data is not on this host")]
@@ -17,8 +17,8 @@ pub enum Blocked {
     /// A member of the set is not on its disk.
     #[error("the data is missing from its disk")]
     Missing,
-    /// An operation needs the data to stand still.
-    #[error("an operation on the data is in progress")]
+    /// An operation needs the data quiesced.
+    #[error("the data is locked by an operation")]
     Busy,
 }
 
@@ -43,7 +43,7 @@ impl<H: Host> View<'_, H> {
         if !self.is_active(&holding.members) {
             return Err(Blocked::NotOwner);
         }
-        if self.ledger.operation(id).is_some_and(|operation| operation.stops_users_of(id)) {
+        if self.ledger.operation(id).is_some_and(|operation| operation.stops_containers_on(id)) {
             return Err(Blocked::Busy);
         }
         Ok(())
@@ -74,7 +74,7 @@ impl<H: Host> View<'_, H> {
     fn is_protected(&self, id: DataId, epoch: &Epoch<H>) -> bool {
         let operation = self.ledger.operation(id);
         let was_auto = operation.is_some_and(|operation| operation.was_auto.contains(&id));
-        // Users keep running while the set changes around them, under the lease and the rules of the epoch before.
+        // During a regroup, containers keep running under the previous epoch's lease and failover mode.
         let regrouping = operation.filter(|operation| {
             matches!(operation.request.kind, Kind::Regroup { .. } | Kind::Delete { .. })
                 && operation.committed.get(&id) == Some(epoch)

@@ -14,13 +14,13 @@ pub(crate) fn update<H: Host>(
     copy: Standby,
 ) {
     let is_overdue = members.keys().any(|id| view.disks.overdue.contains(id));
-    let is_fit = !view.is_missing(members) && !is_overdue;
+    let is_eligible = !view.is_missing(members) && !is_overdue;
     let own_claim = members.keys().find_map(|id| view.own_claim(*id));
-    if copy.is_fit != is_fit {
-        ledger.hold(members.clone(), Role::Copy(Standby { is_fit, ..copy }));
+    if copy.is_eligible != is_eligible {
+        ledger.hold(members.clone(), Role::Copy(Standby { is_eligible, ..copy }));
     } else if let Some(claim) = own_claim {
         let has_rival = members.keys().any(|id| view.claims(*id).any(|(other, _)| other > claim));
-        if !is_fit || !view.is_abandoned(members) || has_rival {
+        if !is_eligible || !view.is_abandoned(members) || has_rival {
             set_claim(ledger, members, None);
         } else if members.keys().all(|id| view.has_won(*id, claim)) {
             take_over(view, ledger, members, claim);
@@ -32,7 +32,7 @@ pub(crate) fn update<H: Host>(
         ledger.hold(received, Role::Installing);
     } else if let Some(obsolete) = view.obsolete(members) {
         ledger.hold(obsolete, Role::Retiring);
-    } else if is_fit && view.is_abandoned(members) && view.is_first_in_line(members, copy) {
+    } else if is_eligible && view.is_abandoned(members) && view.is_first_in_line(members, copy) {
         ledger.term = view.next_term(members.keys().copied());
         set_claim(ledger, members, Some(&Epoch::first(ledger.term, view.me.clone())));
     }
@@ -62,7 +62,7 @@ pub(crate) fn take_over<H: Host>(
 }
 
 /// Returns the updates that this host needs, whether or not it can receive them yet.
-pub(crate) fn fetches<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
+pub(crate) fn wanted_fetches<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
     let mut all = Vec::new();
     for peer in view.reachable_peers() {
         for Holding { members, role } in &peer.ledger.holdings {
@@ -124,10 +124,11 @@ impl<'a, H: Host> View<'a, H> {
         Some(next.filter(is_mine).collect()).filter(|it: &Epochs<H>| is_decided && !it.is_empty())
     }
 
-    /// Returns the members of a copy to set aside: those that were deleted, and those that an update from a later term
-    /// would overwrite. The copy that took over may have been older than this one.
+    /// Returns the members to set aside because they were deleted, or because an update from a later term would
+    /// overwrite them. This copy may be newer than the one that took over.
     fn obsolete(&self, members: &Epochs<H>) -> Option<Epochs<H>> {
-        let updates = fetches(self).into_iter().filter(|fetch| overlap(&fetch.members, members));
+        let updates =
+            wanted_fetches(self).into_iter().filter(|fetch| overlap(&fetch.members, members));
         let updated: Epochs<H> = updates.flat_map(|fetch| fetch.members).collect();
         let mut obsolete = members.clone();
         obsolete.retain(|id, epoch| {
@@ -152,7 +153,7 @@ impl<'a, H: Host> View<'a, H> {
             |id: &DataId| self.ledger.claim(*id).is_some() || self.claims(*id).next().is_some();
         let is_better = |peer: &Peer<'_, H>| match peer.ledger.role_of(members) {
             Some(Role::Copy(theirs)) => {
-                theirs.is_fit && (theirs.sequence, &peer.host) > (own.sequence, self.me)
+                theirs.is_eligible && (theirs.sequence, &peer.host) > (own.sequence, self.me)
             }
             _ => false,
         };

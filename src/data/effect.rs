@@ -1,6 +1,6 @@
-//! The work that a ledger asks of its host.
+//! Derives a host's pending work from the ledgers.
 
-use crate::copies::fetches;
+use crate::copies::wanted_fetches;
 use crate::epoch::{Epochs, Host};
 use crate::ledger::{Holding, Purpose, Role};
 use crate::operation::{Kind, Operation, Stage};
@@ -12,7 +12,7 @@ use crate::view::View;
 pub struct Effect<H> {
     /// What to do.
     pub action: Action<H>,
-    /// The members to do it to.
+    /// The affected members.
     pub members: Epochs<H>,
     /// Serial number of this host's operation that it is part of.
     pub operation: Option<u64>,
@@ -21,7 +21,7 @@ pub struct Effect<H> {
 /// What an effect does.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action<H> {
-    /// Stops all users.
+    /// Stops all containers that mount the set.
     Stop,
     /// Copies the originals for a capture, while they may be changing.
     Precopy,
@@ -29,14 +29,14 @@ pub enum Action<H> {
     Capture,
     /// Stages the content that replaces the originals.
     Stage,
-    /// Sets each original aside, and puts its staged content in its place.
+    /// Swaps in the staged content, and sets the originals aside.
     Exchange,
     /// Stages the differences between the copy and the originals at one moment. The source has to check
     /// [`View::serves`] at that moment.
     Fetch {
         /// The owner.
         from: H,
-        /// Why.
+        /// The reason for the fetch.
         purpose: Purpose,
     },
     /// Applies the staged differences to the copy.
@@ -51,10 +51,10 @@ pub enum Action<H> {
     Delete,
 }
 
-/// Returns all work that is left. It follows from the ledgers alone, so a restart forgets none.
+/// Returns all pending work. It is derived from the ledgers alone, so it survives a restart.
 pub(crate) fn pending<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
     let mut all: Vec<Effect<H>> = view.ledger.holdings.iter().filter_map(of_holding).collect();
-    // An owner that resigns stops its users first.
+    // An owner that resigns stops its containers first.
     let is_resigning = |operation: &&Operation<H>| {
         let mut holdings =
             operation.request.epochs.keys().filter_map(|id| view.ledger.holding(*id));
@@ -63,7 +63,7 @@ pub(crate) fn pending<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
     all.extend(
         view.ledger.open_operations().filter(|it| !is_resigning(it)).filter_map(of_operation),
     );
-    all.extend(fetches(view).into_iter().filter(|fetch| view.can_receive(&fetch.members)));
+    all.extend(wanted_fetches(view).into_iter().filter(|fetch| view.can_receive(&fetch.members)));
     all
 }
 

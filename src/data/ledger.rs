@@ -34,7 +34,7 @@ pub struct Holding<H> {
 pub enum Role {
     /// The original.
     Owner,
-    /// An original that is missing or superseded. Its users are being stopped.
+    /// An original that is missing or superseded. Its containers are being stopped.
     Resigning,
     /// An original that has moved away, and is becoming a copy.
     Demoting,
@@ -58,7 +58,7 @@ pub struct Standby {
     /// Why it was last updated.
     pub purpose: Purpose,
     /// Whether it is on its disk and not overdue.
-    pub is_fit: bool,
+    pub is_eligible: bool,
 }
 
 /// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
@@ -66,9 +66,9 @@ pub struct Standby {
 pub enum Purpose {
     /// To be ready for a takeover.
     Standby,
-    /// For the owner's move with this serial number, while the users run.
+    /// Pre-copy for the move with this serial number, while containers are running.
     Warmup(u64),
-    /// For the owner's move with this serial number, after the users have stopped.
+    /// Final sync for the move with this serial number, after containers have stopped.
     Final(u64),
 }
 
@@ -97,12 +97,12 @@ pub struct Location<H> {
     pub auto: bool,
 }
 
-/// Whether an owner may still write in its epoch.
+/// The owner's status within an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// It may.
+    /// It may write.
     Active,
-    /// It has stopped the users, and returned its lease.
+    /// It has stopped the containers and released its lease.
     Resigned,
     /// A user has deleted the data.
     Deleted,

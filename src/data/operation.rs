@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::epoch::{DataId, Epochs};
 
-/// Chosen by the client, so that it can repeat a request safely.
+/// Client-generated id that makes retries idempotent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u128);
 
@@ -38,7 +38,7 @@ pub enum Kind<H> {
         /// Whether to set the files aside, because the user is not there to confirm.
         set_aside: bool,
     },
-    /// Merges or splits sets, or changes how they fail over. Their users keep running.
+    /// Merges or splits sets, or changes their failover mode, without stopping containers.
     Regroup {
         /// The new sets.
         sets: Vec<BTreeSet<DataId>>,
@@ -67,9 +67,9 @@ pub struct Operation<H> {
 /// The progress of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// Files are being copied while their users run.
+    /// Files are being copied while containers are running.
     Preparing,
-    /// The users are being stopped.
+    /// Containers are being stopped.
     Stopping,
     /// The target of a move is fetching the last changes.
     Sealed,
@@ -103,7 +103,7 @@ pub enum Outcome {
 }
 
 impl<H> Operation<H> {
-    /// Returns how it ended, or `None` if it is open.
+    /// Returns the outcome, or `None` while the operation is in progress.
     pub fn outcome(&self) -> Option<Outcome> {
         if let Stage::Ended(outcome) = self.stage { Some(outcome) } else { None }
     }
@@ -113,7 +113,7 @@ impl<H> Operation<H> {
         self.outcome().is_none() && self.committed.is_empty()
     }
 
-    /// Returns true if it changes the files of a member, or needs them to stand still.
+    /// Returns true if it changes the files of a member, or needs them quiesced.
     pub(crate) fn affects(&self, id: DataId) -> bool {
         match &self.request.kind {
             Kind::Move { .. } | Kind::Capture | Kind::Replace => true,
@@ -122,7 +122,7 @@ impl<H> Operation<H> {
         }
     }
 
-    pub(crate) fn stops_users_of(&self, id: DataId) -> bool {
+    pub(crate) fn stops_containers_on(&self, id: DataId) -> bool {
         match self.stage {
             Stage::Stopping | Stage::Sealed | Stage::Capturing | Stage::Exchanging => {
                 self.affects(id)

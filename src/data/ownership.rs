@@ -38,7 +38,7 @@ pub(crate) fn update<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, holdin
     }
 }
 
-/// Returns the lease for members whose users have stopped.
+/// Releases the lease on members whose containers have stopped.
 pub(crate) fn resign<H: Host>(ledger: &mut Ledger<H>, members: &Epochs<H>) {
     for (id, epoch) in members {
         if let Some(vote) = ledger.votes.get_mut(id).filter(|vote| vote.location.epoch == *epoch) {

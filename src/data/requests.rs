@@ -1,4 +1,4 @@
-//! Accepts or refuses what users ask for.
+//! Validates and accepts requests.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub enum Refusal {
     #[error("the data is missing from its disk")]
     Missing,
     /// A member is in an open operation.
-    #[error("another operation on the data is in progress")]
+    #[error("another operation is in progress")]
     Busy,
     /// The target of a move is this host, unknown or unreachable.
     #[error("the target is not another reachable host")]

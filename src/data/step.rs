@@ -15,7 +15,7 @@ use crate::{copies, ownership, stages, votes};
 pub enum Input<H> {
     /// The agent has started, or the view has changed.
     Observed,
-    /// This host has created or found data that has no owner yet. It becomes one set.
+    /// Registers new or unowned data as one set, owned by this host.
     Adopt(BTreeSet<DataId>),
     /// A user has asked for an operation.
     Submit(Request<H>),
@@ -65,7 +65,7 @@ fn apply<H: Host>(
         Input::Done(effect) => succeed(view, ledger, effect),
         Input::Fetched(Effect { action, members, .. }, sequence) => {
             if let Action::Fetch { purpose, .. } = action {
-                let copy = Standby { sequence: *sequence, purpose: *purpose, is_fit: true };
+                let copy = Standby { sequence: *sequence, purpose: *purpose, is_eligible: true };
                 ledger.hold(members.clone(), Role::Applying(copy));
             }
         }
@@ -86,7 +86,7 @@ fn succeed<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, effect: &Effect<
             ledger.hold(members.clone(), Role::Owner);
         }
         Some(Role::Demoting) => {
-            let copy = Standby { sequence: 0, purpose: Purpose::Standby, is_fit: true };
+            let copy = Standby { sequence: 0, purpose: Purpose::Standby, is_eligible: true };
             ledger.hold(members.clone(), Role::Copy(copy));
         }
         Some(Role::Applying(copy)) => ledger.hold(members.clone(), Role::Copy(copy)),

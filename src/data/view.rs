@@ -112,7 +112,7 @@ impl<'a, H: Host> View<'a, H> {
         members.keys().any(|id| self.disks.missing.contains(id))
     }
 
-    /// Returns true if so many hosts are a majority. With two hosts, the witness is the third voter.
+    /// Returns true if `n_hosts` is a majority. With two hosts, the witness is the third voter.
     pub(crate) fn is_majority(&self, n_hosts: usize, has_witness: bool) -> bool {
         let n_votes = n_hosts + usize::from(has_witness && self.peers.len() == 1);
         2 * n_votes > self.peers.len() + 1

@@ -35,7 +35,7 @@ impl<'a, H: Host> View<'a, H> {
     /// Returns true if the owner that a vote backs no longer relies on it.
     pub(crate) fn has_lease_ended(&self, id: DataId, vote: &Vote<H>) -> bool {
         let Location { owner, epoch, status, .. } = &vote.location;
-        // An owner backs itself until its users have stopped.
+        // An owner backs itself until its containers have stopped.
         let theirs = self.peer(owner).and_then(|peer| peer.ledger.location(id));
         let is_returned = theirs.is_some_and(|theirs| {
             theirs.epoch >= *epoch && (theirs.owner != *owner || theirs.status != Status::Active)

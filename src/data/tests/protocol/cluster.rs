@@ -17,7 +17,7 @@ pub(crate) type HostId = usize;
 pub(crate) const A: DataId = DataId(0);
 pub(crate) const B: DataId = DataId(1);
 pub(crate) const MEMBERS: [DataId; 2] = [A, B];
-/// Rounds of messages within which a cluster without faults has to come to rest.
+/// Rounds of messages within which a fault-free cluster must converge.
 const ROUNDS_MAX: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -58,7 +58,7 @@ pub(crate) struct Running {
     pub(crate) is_pending: bool,
 }
 
-/// A host's dealings with the witness.
+/// A host's state in the witness protocol.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Witness {
     pub(crate) stored: Votes<HostId>,
@@ -313,7 +313,7 @@ impl Cluster {
         Some(sequence)
     }
 
-    /// Delivers everything and runs all effects, in a fair order. Returns false if the cluster does not come to rest.
+    /// Delivers everything and runs all effects, in a fair order. Returns false if the cluster does not converge.
     pub(crate) fn settle(&mut self) -> bool {
         (0..ROUNDS_MAX).any(|_| {
             let mut is_changed = false;

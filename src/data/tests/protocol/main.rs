@@ -75,7 +75,7 @@ fn check(mut scenario: Scenario) {
 }
 
 #[track_caller]
-fn check_finds(bug: Bug, promise: Promise, scenario: Scenario) {
+fn assert_detects(bug: Bug, promise: Promise, scenario: Scenario) {
     let until = HasDiscoveries::AnyOf([promise.name()].into());
     let checker = Scenario { bug: Some(bug), ..scenario }.checker().finish_when(until).spawn_dfs();
     checker.join().assert_any_discovery(promise.name());
@@ -226,18 +226,18 @@ fn replace_beside_a_witness() {
 
 #[test]
 fn finds_a_voter_that_ignores_its_lease() {
-    check_finds(Bug::IgnoresLeases, Promise::OneWriter, scenario(&[], 1));
+    assert_detects(Bug::IgnoresLeases, Promise::OneWriter, scenario(&[], 1));
 }
 
 #[test]
 fn finds_a_move_without_the_final_sync() {
     let scenario = scenario(&[Kind::Move { to: 1 }], 0);
-    check_finds(Bug::SkipsFinalSync, Promise::MovesKeepWrites, scenario);
+    assert_detects(Bug::SkipsFinalSync, Promise::MovesKeepWrites, scenario);
 }
 
 #[test]
 fn finds_a_takeover_with_a_half_updated_copy() {
-    check_finds(
+    assert_detects(
         Bug::ForgetsToApply,
         Promise::WholeSets,
         Scenario { n_updates: 1, ..scenario(&[], 2) },
@@ -246,22 +246,22 @@ fn finds_a_takeover_with_a_half_updated_copy() {
 
 #[test]
 fn finds_an_old_owner_that_deletes_its_files() {
-    check_finds(Bug::DeletesSuperseded, Promise::NothingLost, scenario(&[], 1));
+    assert_detects(Bug::DeletesSuperseded, Promise::NothingLost, scenario(&[], 1));
 }
 
 #[test]
 fn finds_an_operation_that_does_not_wait_for_the_majority() {
-    check_finds(Bug::ConfirmsAlone, Promise::CurrentCopies, scenario(&[Kind::Replace], 1));
+    assert_detects(Bug::ConfirmsAlone, Promise::CurrentCopies, scenario(&[Kind::Replace], 1));
 }
 
 #[test]
 fn finds_an_owner_that_ignores_the_epochs_of_a_request() {
     let scenario = scenario(&[Kind::Replace, delete(&[A, B])], 0);
-    check_finds(Bug::IgnoresRequestEpochs, Promise::ExactRequests, scenario);
+    assert_detects(Bug::IgnoresRequestEpochs, Promise::ExactRequests, scenario);
 }
 
 #[test]
 fn finds_a_move_that_waits_for_a_dead_target() {
     let scenario = Scenario { faults: &[Fault::Death], ..scenario(&[Kind::Move { to: 1 }], 1) };
-    check_finds(Bug::NeverCancels, Promise::Recovery, scenario);
+    assert_detects(Bug::NeverCancels, Promise::Recovery, scenario);
 }

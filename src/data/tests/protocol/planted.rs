@@ -21,7 +21,7 @@ pub(crate) enum Bug {
     ConfirmsAlone,
     /// A request applies to whatever epoch the data has when it arrives.
     IgnoresRequestEpochs,
-    /// The source of a move waits for its target for ever.
+    /// The source of a move waits for its target forever.
     NeverCancels,
 }
 

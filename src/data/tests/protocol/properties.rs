@@ -208,7 +208,7 @@ impl Cluster {
                 let is_alone = writers.len() == 1 && is_newest;
                 self.history.require(Promise::OneWriter, is_alone || self.history.has_promotion);
                 self.check_files(*host, id, epoch);
-                // While a set is regrouped, its users still run in the epoch before.
+                // While a set is regrouped, its containers still run in the previous epoch.
                 if self.hosts[*host].ledger.operation(id).is_none() {
                     self.history.establish(id, epoch);
                 }
@@ -258,7 +258,7 @@ impl Cluster {
         let (1, Some(Some(location))) = (locations.len(), locations.first()) else { return false };
         let writers: Vec<HostId> =
             alive().filter(|host| self.writer(*host, id).is_some()).collect();
-        // Only a second fault can leave a wiped owner without a copy of its epoch.
+        // After a wipe, it takes a second fault to lose every copy of the current epoch.
         let has_copy = self.hosts.iter().any(|host| {
             let holding = host.ledger.holding(id).filter(|it| matches!(it.role, Role::Copy(_)));
             !host.is_wiped && holding.is_some_and(|it| it.members[&id] == location.epoch)

@@ -76,7 +76,7 @@ fn missing_data_can_only_be_deleted() {
 }
 
 #[test]
-fn users_keep_running_while_a_set_is_regrouped() {
+fn containers_keep_running_during_a_regroup() {
     for (before, after) in [(true, true), (true, false), (false, true)] {
         let mut cluster = Cluster::new(3).with_sets(&[&[A], &[B]], before).with_write();
         assert_eq!(submit(&mut cluster, 0, 1, regroup(&[&[A, B]], after)), Ok(()));
