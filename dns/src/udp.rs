@@ -31,10 +31,12 @@ enum Event {
 
 pub(crate) fn grow_recv_buffer(socket: &UdpSocket) {
     // Exceeds the system-wide limit, which requires root.
-    if sockopt::set_socket_recv_buffer_size_force(socket, RECV_BUFFER_SIZE).is_err() {
-        // Without root, the system-wide limit applies.
-        let _ = sockopt::set_socket_recv_buffer_size(socket, RECV_BUFFER_SIZE);
+    #[cfg(target_os = "linux")]
+    if sockopt::set_socket_recv_buffer_size_force(socket, RECV_BUFFER_SIZE).is_ok() {
+        return;
     }
+    // Otherwise, the system-wide limit applies.
+    let _ = sockopt::set_socket_recv_buffer_size(socket, RECV_BUFFER_SIZE);
 }
 
 /// Answers queries on `socket` until told to stop, then waits for pending forwards.
