@@ -32,16 +32,17 @@ nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --pro
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
 # `make test` runs every test that is in none of these groups, so a new test guards each landing by default.
-TEST_GROUPS = kubernetes behave browser slow-links debian upgrade
+TEST_GROUPS = kubernetes behave browser load slow-links debian upgrade
 group-kubernetes = binary(kubernetes)
 group-behave = binary(behave) & test(services_behave)
 group-browser = binary(cluster) & test(/^access::dashboard::/)
+group-load = binary(cluster) & test(/^(apps::(large|scaling)|hosts::provider|monitoring::(metrics|trends))::/)
 group-slow-links = binary(cluster) & test(/^network::wan::/)
 group-debian = binary(cluster) & test(/^hosts::debian::/)
 group-upgrade = test(/::upgrade_from_/)
 GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
 # The parts of `make test-all`.
-PARTS = test rustdoc site $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
+PARTS = test rustdoc site check-clients $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
 .PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
@@ -89,6 +90,7 @@ test-all: setup ## Run all tests, which takes hours. Run it again to resume: PAR
 test-kubernetes: kubernetes-programs ## Run exports on a real Kubernetes
 test-behave: ## Compare the cases in tests/behave with Docker Compose
 test-browser: ## Test the dashboard in Chromium
+test-load: ## Test autoscaling, providers and metrics under load, and very large apps
 test-slow-links: ## Test hosts behind NAT and on slow lines
 test-debian: ## Run a short pass of `make test-machines`
 test-upgrade: old-versions ## Test rolling upgrades from each release and back; the first run builds them
