@@ -25,12 +25,18 @@ mv "%{buildroot}/usr/share/zsh/vendor-completions" "%{buildroot}/usr/share/zsh/s
 %post
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
+  if [ -e /etc/systemd/system/muster.service ]; then
+    echo "muster: /etc/systemd/system/muster.service overrides this package's service, so the agent keeps its binary" >&2
+    exit 0
+  fi
   if [ "$1" = 1 ]; then systemctl enable --quiet muster; fi
   # Containers keep running while it restarts.
   if systemctl is-enabled --quiet muster; then systemctl restart muster; fi
 fi
 
 %preun
+# An agent from `muster agent install` is not this package's.
+if [ -e /etc/systemd/system/muster.service ]; then exit 0; fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl disable --now --quiet muster; fi
 
 %postun
