@@ -142,7 +142,10 @@ bench_updates() {
 # Like `updates`, in short runs on new clusters, while busy loops compete for the CPU. Ends with the first failed run.
 bench_stress() {
   local SENT=0 FAILED=0 UPDATED=0 SENDING run n sent=0 updated=0
+  local -x MUSTER_LAB_LAYERS
   with_muster || return 0
+  # New hosts would otherwise spend much of each run unpacking the image.
+  MUSTER_LAB_LAYERS=$("$LAB_SCRIPTS/images.sh" store)/layers
   for ((run = 0; run < STRESS_RUNS && FAILED == 0; run++)); do
     rm -f "$WORK"/h*.log
     form_hosts 3 "$PYTHON"
