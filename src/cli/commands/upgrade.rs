@@ -99,16 +99,23 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> CliResult {
         targets = client.nodes().await?.iter().map(target).collect();
     }
     let sockets = ControlSockets::create();
-    let mut hosts = Vec::new();
+    let mut hosts: Vec<Host> = Vec::new();
     // Check all hosts and downloads before changing any host.
     for target in &targets {
+        if hosts.iter().any(|host| host.machine.target == *target) {
+            continue;
+        }
         let machine = Machine::connect(target, args.identity.as_deref(), &sockets).await?;
         let survey = MachineFacts::gather(&machine).await?;
         let new = match &mut binaries {
             Some(binaries) => Some(binaries.get(target, &survey.arch, &context.printer).await?),
             None => None,
         };
-        hosts.push(Host::of(machine, &survey, new)?);
+        let host = Host::of(machine, &survey, new)?;
+        // It may have several names. A second upgrade would overwrite its previous binary.
+        if hosts.iter().all(|other| other.id != host.id) {
+            hosts.push(host);
+        }
     }
     upgrade(&args, &hosts, context).await?;
     let done: Vec<UpgradedHost> = hosts

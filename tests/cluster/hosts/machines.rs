@@ -124,6 +124,10 @@ fn bare_machines_become_a_cluster_with_one_command() {
     machines.run(&page).success();
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
 
+    systemd::run(cluster, "h3", &["systemctl", "stop", "muster"]).success();
+    machines.run("MUSTER host rm --identity id H3").assert_exit(1, "is not running");
+    assert!(has_muster("h3"), "nothing was changed");
+    systemd::run(cluster, "h3", &["systemctl", "start", "muster"]).success();
     machines.run("MUSTER host rm --identity id H3").success();
     assert!(!has_muster("h3"), "the program is gone");
     assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
@@ -168,7 +172,8 @@ fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     // A different binary that works just as well.
     machines.run("cp MUSTER new && echo >>new").success();
     let upgrade = "MUSTER upgrade --identity id --program new";
-    assert!(machines.run(upgrade).success().is_empty());
+    // A machine that is listed twice keeps its previous binary.
+    assert!(machines.run(&format!("{upgrade} H1 H2 H2")).success().is_empty());
     assert_eq!(sizes(), [old + 1; 2]);
     let again = machines.run(upgrade);
     assert!(again.stderr.contains("0 hosts changed"), "{}", again.stderr);

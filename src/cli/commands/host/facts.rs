@@ -44,6 +44,7 @@ if [ ! -S /run/muster.sock ] && has ss && [ -n "$(ss -Hlun 'sport = :7400')" ]; 
 if has ss; then
   say listening "$(ss -Hltnp | awk '!/"muster"|"exe"/ { sub(".*:", "", $4); printf "%s ", $4 }')"
 fi
+if [ -n "$(ls -A /var/lib/muster 2>/dev/null)" ] && ! systemctl is-active --quiet muster 2>/dev/null; then say agent stopped; fi
 echo nodes
 if has muster; then muster --socket /run/muster.sock nodes --json 2>/dev/null; fi
 exit 0
@@ -83,6 +84,8 @@ pub(crate) struct MachineFacts {
     pub(crate) port_is_used: bool,
     /// TCP ports on which other programs listen.
     pub(crate) listening: Vec<u16>,
+    /// Whether it has the state of an agent that is not running. Its cluster is then unknown.
+    pub(crate) has_stopped_agent: bool,
     /// The hosts of its cluster, if it has one.
     pub(crate) nodes: Vec<Node>,
 }
@@ -99,10 +102,8 @@ impl MachineFacts {
 
     /// Returns the entry of this machine in the cluster's list of hosts.
     pub(crate) fn local_node(&self) -> Option<&Node> {
-        let mut nodes = self.nodes.iter();
-        // Behind NAT, the host advertises an address that the machine does not have.
-        let by_address = nodes.find(|node| self.addresses.contains(&node.address.ip()));
-        by_address.or_else(|| self.nodes.iter().find(|node| node.name == self.name))
+        // After it has joined again, a dead host may have the same name and address.
+        self.nodes.iter().find(|node| node.this)
     }
 
     fn parse(stdout: &str) -> Self {
@@ -138,6 +139,7 @@ impl MachineFacts {
                     survey.service = Some((path.to_owned(), options.trim().to_owned()));
                 }
                 "service-hash" => survey.service_hash = Some(value.to_owned()),
+                "agent" => survey.has_stopped_agent = true,
                 "port" => survey.port_is_used = true,
                 "listening" => {
                     let all = value.split_whitespace();
@@ -148,6 +150,8 @@ impl MachineFacts {
         }
         // Without a cluster, there is no list.
         survey.nodes = serde_json::from_str(nodes).unwrap_or_default();
+        // An agent may run without systemd.
+        survey.has_stopped_agent &= survey.nodes.is_empty();
         survey
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::facts::{BINARY_PATH, MachineFacts};
-use super::ssh::{ControlSockets, Machine};
+use super::ssh::{ControlSockets, Machine, shell_quote};
 use crate::deploy::drain;
 use crate::deploy::submit::show_changes;
 use crate::errors::{CliError, CliResult, Outcome};
@@ -21,6 +21,18 @@ for n in $(seq 300); do
 done
 echo "error: the agent did not remove all containers" >&2
 exit 1
+"#;
+
+/// Does the same without an agent. Anonymous volumes stay.
+const REMOVE_CONTAINERS_SCRIPT: &str = r#"
+left=$(docker ps --all --quiet --filter label=muster.app) || exit
+[ -z "$left" ] || { docker stop $left && docker rm $left; }
+"#;
+
+/// Stops the agent for good. `agent uninstall` leaves the service of a package alone.
+const UNINSTALL_SCRIPT: &str = r#"
+if [ -x "$program" ]; then "$program" agent uninstall || exit; fi
+if [ -e /usr/lib/systemd/system/muster.service ]; then systemctl disable --now --quiet muster; fi
 "#;
 
 /// Deletes the state, the kernel settings of `doctor --fix`, and `$program` with the copies that upgrades leave.
@@ -40,7 +52,7 @@ pub(crate) struct RmArgs {
     /// The machine, as for `ssh`; the user must be root or may use `sudo` without a password
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machine: String,
-    /// Remove it even if it has the only copy of a volume that an app uses
+    /// Remove it even if it has the only copy of a volume that an app uses, or its agent is not running
     #[arg(long)]
     force: bool,
     /// Private key for `ssh`
@@ -64,6 +76,12 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> CliResult {
 
 async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(), CliError> {
     let survey = MachineFacts::gather(machine).await?;
+    if survey.has_stopped_agent && !args.force {
+        let message = format!("the agent on `{}` is not running", machine.target);
+        return Err(CliError::user(message).hint(
+            "run `systemctl start muster` there, so that its replicas can move first; if it cannot start, add `--force`",
+        ));
+    }
     let host = survey.local_node().map(|node| node.id.clone());
     if survey.nodes.len() > 1 && host.is_none() {
         let message = format!("cannot tell which host of its cluster `{}` is", machine.target);
@@ -87,13 +105,19 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
         context.printer.say("muster would be removed; nothing was changed");
         return Ok(());
     }
-    machine
-        .run(&format!("if [ -x {BINARY_PATH} ]; then {BINARY_PATH} agent uninstall; fi"))
-        .await?;
+    if survey.has_stopped_agent {
+        machine.run(REMOVE_CONTAINERS_SCRIPT).await?;
+        context.printer.warn("if its cluster still lists it, remove it with `muster node rm`");
+    }
+    let program = survey.service.as_ref().map_or(BINARY_PATH, |(path, _)| path);
+    machine.run(&format!("program={}{UNINSTALL_SCRIPT}", shell_quote(program))).await?;
     if let Some(firewall) = survey.firewall {
         machine.run(&firewall.close_script()).await?;
     }
     machine.run(&format!("program={BINARY_PATH}{DELETE_FILES_SCRIPT}")).await?;
+    if program != BINARY_PATH {
+        context.printer.warn(&format!("`{program}` remains; remove its package, or delete it"));
+    }
     let machine = &args.machine;
     context.printer.say(&format!("removed muster from `{machine}`; Docker and the volumes remain"));
     Ok(())
