@@ -1,11 +1,14 @@
-//! Recognizes databases whose files only one major version can read. Only names and tags are known, not images.
+//! Recognizes databases, whose files only one server of one major version can use. Only names and tags are known, not
+//! images.
 
 use crate::lineage::last_good;
 use crate::services::ImageName;
 use crate::version::{Version, step};
-use muster_api::Advice;
+use muster_api::{Advice, Refusal};
 use muster_logic::state::State;
-use muster_model::{Deployment, Intent, Revision, ServiceName};
+use muster_model::{
+    ContainerSpec, Deployment, Intent, MountSource, Revision, ServiceName, clean_path, relative_to,
+};
 
 /// A database server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +41,19 @@ impl Database {
             Self::MySql => "MySQL",
             Self::MariaDb => "MariaDB",
             Self::MongoDb => "MongoDB",
+        }
+    }
+
+    /// Returns the folders of a container in which the common images keep their files.
+    fn data_folders(self, container: &ContainerSpec) -> Vec<&str> {
+        match self {
+            Self::Postgres | Self::PostgresExtension => match container.environment.get("PGDATA") {
+                Some(folder) => vec![folder.trim_end_matches('/')],
+                None => vec!["/var/lib/postgresql/data", "/bitnami/postgresql/data"],
+            },
+            Self::MySql => vec!["/var/lib/mysql", "/bitnami/mysql/data"],
+            Self::MariaDb => vec!["/var/lib/mysql", "/bitnami/mariadb/data"],
+            Self::MongoDb => vec!["/data/db", "/bitnami/mongodb/data"],
         }
     }
 
@@ -92,6 +108,72 @@ pub fn advice(state: &State, revision: &Revision) -> Vec<Advice> {
         major.flatten().or_else(|| downgrade(service, old, new).filter(|_| !is_rollback(revision)))
     });
     advice.collect()
+}
+
+/// Rejects a second database server on the files of another app's. PostgreSQL's lock file does not work across
+/// containers, so both would start and corrupt them.
+pub fn refusals(state: &State, revision: &Revision) -> Vec<Refusal> {
+    let running = state.apps().filter_map(|app| state.winner(app));
+    let (own, others): (Vec<_>, Vec<_>) =
+        running.filter(|it| it.intent == Intent::Run).partition(|it| it.app == revision.app);
+    let kept: Vec<_> = own.into_iter().flat_map(|it| files_of(it)).map(|it| it.data).collect();
+    let added = files_of(revision).filter(|files| !kept.contains(&files.data));
+    let refusals = added.filter_map(|files| {
+        let mut theirs = others.iter().flat_map(|it| files_of(it).map(|files| (&it.app, files)));
+        let (app, other) = theirs.find(|(_, other)| files.may_be(other))?;
+        let message = format!(
+            "`{}` would be a second database server on `{}`, which `{app}/{}` is using",
+            files.service, files.data, other.service
+        );
+        let hint = format!("give it a folder or volume of its own, or run `muster down -p {app}`");
+        Some(Refusal { message, hint: Some(hint), image: None })
+    });
+    refusals.collect()
+}
+
+/// The files of a database server.
+struct Files<'r> {
+    service: &'r ServiceName,
+    deployment: &'r Deployment,
+    /// A path on the host, or one that begins with the name of a volume.
+    data: String,
+}
+
+impl Files<'_> {
+    fn may_be(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|it| &it.deployment.placement.constraints);
+        // With constraints of their own, they may each have this path on a different host.
+        self.data == other.data && (ours.is_empty() || theirs.is_empty() || ours == theirs)
+    }
+}
+
+fn files_of(revision: &Revision) -> impl Iterator<Item = Files<'_>> {
+    revision.deployments.iter().flat_map(move |(service, deployment)| {
+        let container = &deployment.container;
+        let database = Database::of(&ImageName::of(container));
+        let folders = database.map(|it| it.data_folders(container)).unwrap_or_default();
+        let found = folders.into_iter().filter_map(move |it| stored_at(it, container, revision));
+        found.map(move |data| Files { service, deployment, data })
+    })
+}
+
+/// Returns where a folder of a container is stored, if it can write there and another app could mount it.
+fn stored_at(folder: &str, container: &ContainerSpec, revision: &Revision) -> Option<String> {
+    let mounts = container.mounts.iter();
+    let covering = mounts.filter_map(|mount| Some((mount, relative_to(folder, &mount.target)?)));
+    let (mount, rest) = covering.min_by_key(|(_, rest)| rest.len())?;
+    let (root, subpath) = match &mount.source {
+        MountSource::Bind { path, .. } => (clean_path(path), None),
+        MountSource::Volume { name, subpath, .. } => {
+            let volume = revision.volumes.get(name)?;
+            (volume.bound_path().unwrap_or_else(|| volume.name.clone()), subpath.as_deref())
+        }
+        MountSource::Tmpfs { .. } | MountSource::Anonymous => return None,
+    };
+    let parts = [root.as_str(), subpath.unwrap_or_default(), rest];
+    let data = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/");
+    // A template may give each app data of its own.
+    (!mount.read_only && !data.contains("{{")).then_some(data)
 }
 
 fn is_rollback(revision: &Revision) -> bool {

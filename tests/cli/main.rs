@@ -10,6 +10,7 @@ mod backup;
 mod browser;
 mod completion;
 mod compose;
+mod conflicts;
 mod exec;
 mod exit_codes;
 mod export;

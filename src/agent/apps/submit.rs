@@ -13,6 +13,7 @@ pub(crate) mod rehearsal;
 mod replicate;
 mod resolve;
 mod runs;
+mod sites;
 mod sources;
 mod static_addresses;
 mod templates;
@@ -44,6 +45,7 @@ use muster_model::{
 };
 use muster_monitoring::spans;
 use muster_swarm::Actor;
+use muster_updates::databases;
 use muster_views as views;
 use muster_views::preview::{self, SubmitOptions, next_revision, unseal};
 
@@ -363,6 +365,8 @@ impl Agent {
                 let lost = views::data_loss::refusal(&core.view(), &requested);
                 static_addresses::check(core, &requested)
                     .into_iter()
+                    .chain(sites::check(core.state(), &requested))
+                    .chain(databases::refusals(core.state(), &requested))
                     .chain(old)
                     .chain(lost)
                     .collect::<Vec<_>>()

@@ -11,7 +11,8 @@ use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
 use muster_api::client::Client;
 use muster_model::{
-    ContainerSpec, Intent, Mount, MountSource, Revision, clean_path, is_path_name, is_within,
+    ContainerSpec, Intent, Mount, MountSource, Revision, VolumeSpec, clean_path, is_path_name,
+    is_within,
 };
 
 /// A mount whose data changes.
@@ -74,7 +75,12 @@ pub(super) async fn describe(
         Intent::Run | Intent::RemoveWithVolumes => None,
     };
     let last_run = previous.as_deref().or(Some(current)).filter(|it| it.intent == Intent::Run);
-    let mut found = last_run.map(|old| switches(old, new, &wanted.folder)).unwrap_or_default();
+    let mut found = Vec::new();
+    if let Some(old) = last_run {
+        found.extend(switches(old, new, &wanted.folder));
+        found.extend(moved_mounts(old, new));
+        found.extend(ignored_options(old, new));
+    }
     // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
     let has_kept = current.intent == Intent::Remove
         || current.volumes.keys().any(|name| current.folder_of_volume(name).is_some());
@@ -160,6 +166,62 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
         }
     }
     found
+}
+
+/// Returns the data that a service would get at another target. Where it looked before, it would find nothing.
+fn moved_mounts(old: &Revision, new: &Revision) -> Vec<Switch> {
+    let mut found = Vec::new();
+    for (service, deployment) in &new.deployments {
+        let Some(before) = old.deployments.get(service) else { continue };
+        let (was, now) =
+            (data_mounts(&before.container, old), data_mounts(&deployment.container, new));
+        for (mount, data) in was.iter().filter(|(mount, _)| !mount.read_only) {
+            let has = |mounts: &[(&Mount, String)], target: &str| {
+                mounts.iter().any(|(it, name)| it.target == target && name == data)
+            };
+            let moved = now.iter().find(|(it, name)| name == data && !has(&was, &it.target));
+            let Some((next, _)) = moved.filter(|_| !has(&now, &mount.target)) else { continue };
+            let message = format!(
+                "`{service}` has its data at `{}`, but would get it at `{}` instead",
+                mount.target, next.target
+            );
+            // Paths outside the project are not listed with the volumes, so they are assumed to have data.
+            let volume = Some(data.clone()).filter(|name| !is_path_name(name));
+            let is_file =
+                volume.is_none() && Path::new(data).metadata().is_ok_and(|it| !it.is_dir());
+            found.extend((!is_file).then_some(Switch { message, volume }));
+        }
+    }
+    found
+}
+
+/// Returns the mounts of volumes and paths, with the name of each in `volume ls`.
+fn data_mounts<'a>(container: &'a ContainerSpec, revision: &Revision) -> Vec<(&'a Mount, String)> {
+    let name = |mount: &Mount| match &mount.source {
+        MountSource::Volume { name, .. } => revision.volume_names(name, 0, None).pop_first(),
+        MountSource::Bind { path, .. } => Some(clean_path(path)),
+        MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+    };
+    container.mounts.iter().filter_map(|mount| Some((mount, name(mount)?))).collect()
+}
+
+/// Returns the volumes whose driver or options change. Docker only applies them when it creates a volume.
+fn ignored_options(old: &Revision, new: &Revision) -> Vec<Switch> {
+    let settings = |spec: &VolumeSpec| {
+        (spec.driver.clone().filter(|driver| driver != "local"), spec.driver_opts.clone())
+    };
+    let changed = new.volumes.values().filter(|spec| {
+        let before = old.volumes.values().find(|it| it.name == spec.name);
+        before.is_some_and(|it| !it.external && !spec.external && settings(it) != settings(spec))
+    });
+    let switch = |VolumeSpec { name, .. }: &VolumeSpec| Switch {
+        message: format!(
+            "volume `{name}` would keep its old `driver` and `driver_opts`, as Docker cannot change them; \
+             for the new ones, give it another name"
+        ),
+        volume: Some(name.clone()),
+    };
+    changed.map(switch).collect()
 }
 
 /// What a path of the project becomes.
