@@ -1,7 +1,7 @@
 //! The ownership protocol for data sets: the volumes and folders that are captured, moved and taken over together.
 //!
-//! Each host publishes one [`Ledger`], and hosts exchange nothing else. [`View::owner`] says where data is,
-//! [`View::may_write`] whether this host may write it, and [`step()`] is the only function that changes a ledger.
+//! Each host publishes one [`Ledger`], and hosts exchange nothing else. [`View::owner`] says where data is, and
+//! [`View::may_write`] whether this host may write it. Only [`step()`] changes a ledger.
 //! Moving files is left to whoever executes the [`Effect`]s.
 //!
 //! The types are generic over the id of a host, so that the model checker can use a byte.

@@ -1,5 +1,4 @@
-//! Recognizes databases, whose files only one server of one major version can use. Only names and tags are known, not
-//! images.
+//! Guards databases against major version changes and shared data directories. Recognizes them by image name and tag.
 
 use crate::lineage::last_good;
 use crate::services::ImageName;
@@ -44,8 +43,8 @@ impl Database {
         }
     }
 
-    /// Returns the folders of a container in which the common images keep their files.
-    fn data_folders(self, container: &ContainerSpec) -> Vec<&str> {
+    /// Returns the container paths that common images use as their data directory.
+    fn data_paths(self, container: &ContainerSpec) -> Vec<&str> {
         match self {
             Self::Postgres | Self::PostgresExtension => match container.environment.get("PGDATA") {
                 Some(folder) => vec![folder.trim_end_matches('/')],
@@ -116,14 +115,14 @@ pub fn refusals(state: &State, revision: &Revision) -> Vec<Refusal> {
     let running = state.apps().filter_map(|app| state.winner(app));
     let (own, others): (Vec<_>, Vec<_>) =
         running.filter(|it| it.intent == Intent::Run).partition(|it| it.app == revision.app);
-    let kept: Vec<_> = own.into_iter().flat_map(|it| files_of(it)).map(|it| it.data).collect();
-    let added = files_of(revision).filter(|files| !kept.contains(&files.data));
-    let refusals = added.filter_map(|files| {
-        let mut theirs = others.iter().flat_map(|it| files_of(it).map(|files| (&it.app, files)));
-        let (app, other) = theirs.find(|(_, other)| files.may_be(other))?;
+    let kept: Vec<_> = own.into_iter().flat_map(|it| data_dirs(it)).map(|it| it.data).collect();
+    let added = data_dirs(revision).filter(|dir| !kept.contains(&dir.data));
+    let refusals = added.filter_map(|dir| {
+        let mut theirs = others.iter().flat_map(|it| data_dirs(it).map(|dir| (&it.app, dir)));
+        let (app, other) = theirs.find(|(_, other)| dir.conflicts_with(other))?;
         let message = format!(
             "`{}` would be a second database server on `{}`, which `{app}/{}` is using",
-            files.service, files.data, other.service
+            dir.service, dir.data, other.service
         );
         let hint = format!("give it a folder or volume of its own, or run `muster down -p {app}`");
         Some(Refusal { message, hint: Some(hint), image: None })
@@ -131,34 +130,35 @@ pub fn refusals(state: &State, revision: &Revision) -> Vec<Refusal> {
     refusals.collect()
 }
 
-/// The files of a database server.
-struct Files<'r> {
+/// The data directory of a database server.
+struct DataDir<'r> {
     service: &'r ServiceName,
     deployment: &'r Deployment,
-    /// A path on the host, or one that begins with the name of a volume.
+    /// A host path, or `VOLUME[/SUBPATH]`.
     data: String,
 }
 
-impl Files<'_> {
-    fn may_be(&self, other: &Self) -> bool {
+impl DataDir<'_> {
+    fn conflicts_with(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|it| &it.deployment.placement.constraints);
-        // With constraints of their own, they may each have this path on a different host.
+        // Different constraints may place them on different hosts, where the same path is different data.
         self.data == other.data && (ours.is_empty() || theirs.is_empty() || ours == theirs)
     }
 }
 
-fn files_of(revision: &Revision) -> impl Iterator<Item = Files<'_>> {
+fn data_dirs(revision: &Revision) -> impl Iterator<Item = DataDir<'_>> {
     revision.deployments.iter().flat_map(move |(service, deployment)| {
         let container = &deployment.container;
         let database = Database::of(&ImageName::of(container));
-        let folders = database.map(|it| it.data_folders(container)).unwrap_or_default();
-        let found = folders.into_iter().filter_map(move |it| stored_at(it, container, revision));
-        found.map(move |data| Files { service, deployment, data })
+        let folders = database.map(|it| it.data_paths(container)).unwrap_or_default();
+        let found =
+            folders.into_iter().filter_map(move |it| resolve_mount(it, container, revision));
+        found.map(move |data| DataDir { service, deployment, data })
     })
 }
 
-/// Returns where a folder of a container is stored, if it can write there and another app could mount it.
-fn stored_at(folder: &str, container: &ContainerSpec, revision: &Revision) -> Option<String> {
+/// Resolves a container path to its host path or volume. Returns `None` if it is read-only or cannot be shared.
+fn resolve_mount(folder: &str, container: &ContainerSpec, revision: &Revision) -> Option<String> {
     let mounts = container.mounts.iter();
     let covering = mounts.filter_map(|mount| Some((mount, relative_to(folder, &mount.target)?)));
     let (mount, rest) = covering.min_by_key(|(_, rest)| rest.len())?;
@@ -172,7 +172,7 @@ fn stored_at(folder: &str, container: &ContainerSpec, revision: &Revision) -> Op
     };
     let parts = [root.as_str(), subpath.unwrap_or_default(), rest];
     let data = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("/");
-    // A template may give each app data of its own.
+    // A templated name may expand differently in each app.
     (!mount.read_only && !data.contains("{{")).then_some(data)
 }
 

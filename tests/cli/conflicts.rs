@@ -13,7 +13,7 @@ fn host_with_postgres() -> Host {
     host
 }
 
-fn database(mount: &str, more: &str) -> String {
+fn postgres_file(mount: &str, more: &str) -> String {
     format!("services:\n  db:\n    image: postgres:15\n    volumes: ['{mount}']\n{more}")
 }
 
@@ -42,12 +42,12 @@ fn second_database_server_cannot_use_the_same_files() {
     isolated(|| {
         let host = host_with_postgres();
         let shared = "volumes: {data: {name: shared}}\n";
-        host.sandbox.write("db.yaml", &database("data:/var/lib/postgresql/data", shared));
-        host.sandbox.write("dumps.yaml", &database("data:/var/lib/postgresql/dumps", shared));
+        host.sandbox.write("db.yaml", &postgres_file("data:/var/lib/postgresql/data", shared));
+        host.sandbox.write("dumps.yaml", &postgres_file("data:/var/lib/postgresql/dumps", shared));
         host.succeeds("-p one -f db.yaml up -d");
         host.refuses("-p two -f db.yaml up -d", "on `shared`, which `one/db` is using");
         let elsewhere = format!("    environment: {{PGDATA: /pg}}\n{shared}");
-        host.sandbox.write("other.yaml", &database("data:/pg", &elsewhere));
+        host.sandbox.write("other.yaml", &postgres_file("data:/pg", &elsewhere));
         host.refuses("-p two -f other.yaml up -d", "which `one/db` is using");
         host.succeeds("-p three -f dumps.yaml up -d");
         host.succeeds("-p one down");
@@ -56,12 +56,12 @@ fn second_database_server_cannot_use_the_same_files() {
 }
 
 #[test]
-fn up_asks_before_data_gets_another_target_or_other_options() {
+fn up_confirms_a_changed_volume_target_or_driver_options() {
     isolated(|| {
         let host = host_with_postgres();
         let write = |target: &str, options: &str| {
             let volumes = format!("volumes: {{data: {{{options}}}}}\n");
-            host.sandbox.write("db.yaml", &database(&format!("data:{target}"), &volumes));
+            host.sandbox.write("db.yaml", &postgres_file(&format!("data:{target}"), &volumes));
         };
         let up = "-p shop -f db.yaml up --no-monitor";
         write("/var/lib/postgresql/data", "");
@@ -78,14 +78,14 @@ fn up_asks_before_data_gets_another_target_or_other_options() {
 }
 
 #[test]
-fn up_asks_before_a_host_folder_gets_another_target() {
+fn up_confirms_a_changed_bind_mount_target() {
     isolated(|| {
         let host = host_with_postgres();
         host.sandbox.write("../disk/PG_VERSION", "15");
         let up = "-p shop -f db.yaml up --no-monitor";
-        host.sandbox.write("db.yaml", &database("../disk:/var/lib/postgresql/data", ""));
+        host.sandbox.write("db.yaml", &postgres_file("../disk:/var/lib/postgresql/data", ""));
         host.succeeds(up);
-        host.sandbox.write("db.yaml", &database("../disk:/var/lib/postgresql/dat", ""));
+        host.sandbox.write("db.yaml", &postgres_file("../disk:/var/lib/postgresql/dat", ""));
         host.refuses(up, "but would get it at `/var/lib/postgresql/dat` instead");
     });
 }

@@ -112,7 +112,7 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> CliResult {
             None => None,
         };
         let host = Host::of(machine, &survey, new)?;
-        // It may have several names. A second upgrade would overwrite its previous binary.
+        // Several targets may be the same machine. Upgrading it twice would overwrite the rollback binary.
         if hosts.iter().all(|other| other.id != host.id) {
             hosts.push(host);
         }

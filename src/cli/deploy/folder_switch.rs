@@ -78,8 +78,8 @@ pub(super) async fn describe(
     let mut found = Vec::new();
     if let Some(old) = last_run {
         found.extend(switches(old, new, &wanted.folder));
-        found.extend(moved_mounts(old, new));
-        found.extend(ignored_options(old, new));
+        found.extend(changed_targets(old, new));
+        found.extend(changed_driver_options(old, new));
     }
     // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
     let has_kept = current.intent == Intent::Remove
@@ -168,8 +168,8 @@ fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
     found
 }
 
-/// Returns the data that a service would get at another target. Where it looked before, it would find nothing.
-fn moved_mounts(old: &Revision, new: &Revision) -> Vec<Switch> {
+/// Returns the mounts whose target changes, which would leave the old target empty.
+fn changed_targets(old: &Revision, new: &Revision) -> Vec<Switch> {
     let mut found = Vec::new();
     for (service, deployment) in &new.deployments {
         let Some(before) = old.deployments.get(service) else { continue };
@@ -185,7 +185,7 @@ fn moved_mounts(old: &Revision, new: &Revision) -> Vec<Switch> {
                 "`{service}` has its data at `{}`, but would get it at `{}` instead",
                 mount.target, next.target
             );
-            // Paths outside the project are not listed with the volumes, so they are assumed to have data.
+            // `volume ls` omits paths outside the project, so assume that every path holds data.
             let volume = Some(data.clone()).filter(|name| !is_path_name(name));
             let is_file =
                 volume.is_none() && Path::new(data).metadata().is_ok_and(|it| !it.is_dir());
@@ -206,7 +206,7 @@ fn data_mounts<'a>(container: &'a ContainerSpec, revision: &Revision) -> Vec<(&'
 }
 
 /// Returns the volumes whose driver or options change. Docker only applies them when it creates a volume.
-fn ignored_options(old: &Revision, new: &Revision) -> Vec<Switch> {
+fn changed_driver_options(old: &Revision, new: &Revision) -> Vec<Switch> {
     let settings = |spec: &VolumeSpec| {
         (spec.driver.clone().filter(|driver| driver != "local"), spec.driver_opts.clone())
     };

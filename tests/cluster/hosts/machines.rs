@@ -172,7 +172,7 @@ fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     // A different binary that works just as well.
     machines.run("cp MUSTER new && echo >>new").success();
     let upgrade = "MUSTER upgrade --identity id --program new";
-    // A machine that is listed twice keeps its previous binary.
+    // Listing a machine twice must not overwrite its rollback binary.
     assert!(machines.run(&format!("{upgrade} H1 H2 H2")).success().is_empty());
     assert_eq!(sizes(), [old + 1; 2]);
     let again = machines.run(upgrade);

@@ -84,7 +84,7 @@ pub(crate) struct MachineFacts {
     pub(crate) port_is_used: bool,
     /// TCP ports on which other programs listen.
     pub(crate) listening: Vec<u16>,
-    /// Whether it has the state of an agent that is not running. Its cluster is then unknown.
+    /// Whether agent state exists but the agent is not running, so its cluster membership is unknown.
     pub(crate) has_stopped_agent: bool,
     /// The hosts of its cluster, if it has one.
     pub(crate) nodes: Vec<Node>,
@@ -102,7 +102,7 @@ impl MachineFacts {
 
     /// Returns the entry of this machine in the cluster's list of hosts.
     pub(crate) fn local_node(&self) -> Option<&Node> {
-        // After it has joined again, a dead host may have the same name and address.
+        // Names and addresses are ambiguous: a machine that rejoined may still have its old, dead entry.
         self.nodes.iter().find(|node| node.this)
     }
 

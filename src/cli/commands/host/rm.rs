@@ -23,13 +23,13 @@ echo "error: the agent did not remove all containers" >&2
 exit 1
 "#;
 
-/// Does the same without an agent. Anonymous volumes stay.
+/// Removes the containers when no agent is running. Keeps anonymous volumes.
 const REMOVE_CONTAINERS_SCRIPT: &str = r#"
 left=$(docker ps --all --quiet --filter label=muster.app) || exit
 [ -z "$left" ] || { docker stop $left && docker rm $left; }
 "#;
 
-/// Stops the agent for good. `agent uninstall` leaves the service of a package alone.
+/// Stops and disables the agent. `agent uninstall` does not touch a unit installed by a package.
 const UNINSTALL_SCRIPT: &str = r#"
 if [ -x "$program" ]; then "$program" agent uninstall || exit; fi
 if [ -e /usr/lib/systemd/system/muster.service ]; then systemctl disable --now --quiet muster; fi
