@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
-.PHONY: clean protect-check site pictures chaos lint rustdoc release check-clients kubernetes-programs journeys
+.PHONY: clean protect-check site pictures chaos lint lint-files rustdoc release check-clients kubernetes-programs journeys
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -133,9 +133,12 @@ chaos: setup $(if $(MUSTER),,build) ## Run random faults and commands on a clust
 	@python3 -B tests/chaos/test_model.py --quiet
 	@$(foreach part,$(CHAOS),python3 -B $(or $(chaos-$(part)),$(error unknown PART `$(part)`)) &&) true
 
-lint: ## Check format, lints and dependencies
-	@$(CARGO) fmt --all --check
+lint: lint-files ## Check format, lints and dependencies
 	@$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+
+# The checks that compile nothing.
+lint-files:
+	@$(CARGO) fmt --all --check
 	@tests/lint.sh
 
 # `--examples` selects the same features as the tests, so that `doc` reuses what `clippy` has checked.
