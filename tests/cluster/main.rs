@@ -100,6 +100,7 @@ mod volumes {
     mod folders;
     mod locality;
     pub(crate) mod moves;
+    mod postgres;
     mod releases;
     mod repositories;
     mod shares;

@@ -10,6 +10,7 @@ pub(super) mod mounts;
 pub(super) mod names;
 pub(super) mod observe;
 pub(super) mod pause;
+mod postgres;
 pub(super) mod signals;
 pub(super) mod stop_tracker;
 pub(super) mod usage;
@@ -347,6 +348,7 @@ pub(super) async fn start(
 }
 
 async fn start_named(daemon: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
+    let _permit = postgres::claim(daemon, id).await?;
     let start = |docker: Docker| async move { docker.start_container(id, None).await };
     daemon.call(&format!("start container `{name}`"), START_TIMEOUT, start).await
 }

@@ -9,8 +9,9 @@ use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
+use super::error::not_found_as_none;
 use super::hijack;
-use super::session::{CREATE_TIMEOUT, Daemon, START_TIMEOUT};
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use crate::EngineError;
 use crate::label::{APP, KEY};
 use muster_model::{LocalVolume, clean_path, is_path_name, is_within};
@@ -97,6 +98,15 @@ async fn mounting(
         })
     };
     Ok(containers(daemon, filters).await?.iter().filter(uses).filter_map(name).collect())
+}
+
+pub(super) async fn inspect_volume(
+    daemon: &Daemon,
+    name: &str,
+) -> Result<Option<bollard::models::Volume>, EngineError> {
+    let action = format!("inspect volume `{name}`");
+    let inspect = |docker: Docker| async move { docker.inspect_volume(name).await };
+    not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, inspect).await)
 }
 
 async fn volumes(daemon: &Daemon) -> Result<Vec<Volume>, EngineError> {

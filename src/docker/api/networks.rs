@@ -22,6 +22,7 @@ use self::network_names::without_suffix;
 use super::containers::convert::hash_map;
 use super::containers::{self, managed_filter};
 use super::error::not_found_as_none;
+use super::local_volumes::inspect_volume;
 use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::{CreateNetwork, CreateVolume, EngineError, Labelled, VolumeInfo, label};
 use muster_model::{Subnets, ipv6_address, ipv6_subnet};
@@ -312,15 +313,6 @@ fn labelled(name: String, labels: Option<HashMap<String, String>>) -> Labelled {
         app: labels.remove(label::APP).unwrap_or_default(),
         key: labels.remove(label::KEY).unwrap_or_default(),
     }
-}
-
-async fn inspect_volume(
-    daemon: &Daemon,
-    name: &str,
-) -> Result<Option<bollard::models::Volume>, EngineError> {
-    let action = format!("inspect volume `{name}`");
-    let inspect = |docker: Docker| async move { docker.inspect_volume(name).await };
-    not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, inspect).await)
 }
 
 pub(super) async fn volume(daemon: &Daemon, name: &str) -> Result<Option<VolumeInfo>, EngineError> {

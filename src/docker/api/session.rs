@@ -104,17 +104,19 @@ pub(super) struct Daemon {
     session: RwLock<Option<Arc<Session>>>,
     /// A single permit, held while a network is created.
     network_lock: Semaphore,
+    /// A single permit, held while the container of a database server starts.
+    database_lock: Semaphore,
     /// Cache of image versions by id.
     pub(super) image_versions: Mutex<BTreeMap<String, ImageVersion>>,
 }
 
 impl Daemon {
     pub(super) fn new(path: &str) -> Self {
-        let network_lock = Semaphore::new(1);
         Self {
             socket: path.to_owned(),
             session: RwLock::new(None),
-            network_lock,
+            network_lock: Semaphore::new(1),
+            database_lock: Semaphore::new(1),
             image_versions: Mutex::default(),
         }
     }
@@ -126,6 +128,11 @@ impl Daemon {
     /// Waits for exclusive permission to create a network.
     pub(super) async fn lock_networks(&self) -> SemaphorePermit<'_> {
         self.network_lock.acquire().await.expect("the semaphore is never closed")
+    }
+
+    /// Waits for exclusive permission to start a database server.
+    pub(super) async fn lock_database_starts(&self) -> SemaphorePermit<'_> {
+        self.database_lock.acquire().await.expect("the semaphore is never closed")
     }
 
     /// Returns the current session, or negotiates a new one.
