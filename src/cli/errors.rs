@@ -191,10 +191,12 @@ impl From<ClientError> for CliError {
         let message = error.to_string();
         match error {
             ClientError::NoAgent { .. } if !muster_os::HAS_AGENT => {
-Self::user("no cluster is selected, and only Linux can run an agent").hint(
-"select one with `muster context use NAME`, or create one with `muster host add USER@HOST`")
-}
-ClientError::NoAgent { .. } => Self::user(message).hint(
+                Self::user("no cluster is selected, and only Linux can run an agent").hint(
+                    "select one with `muster context use NAME`, or create one with \
+                     `muster host add USER@HOST`",
+                )
+            }
+            ClientError::NoAgent { .. } => Self::user(message).hint(
                 "start one with `muster agent install`, or use `muster up`, which starts one",
             ),
             ClientError::Denied { .. } => Self::user(message).hint(

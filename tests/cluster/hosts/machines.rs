@@ -124,9 +124,11 @@ fn bare_machines_become_a_cluster_with_one_command() {
     machines.run(&page).success();
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
 
-    systemd::run(cluster, "h3", &["systemctl", "stop", "muster"]).success();
-    machines.run("MUSTER host rm --identity id H3").assert_exit(1, "is not running");
-    assert!(has_muster("h3"), "nothing was changed");
+    for fault in [&["rm", "/run/muster.sock"][..], &["systemctl", "stop", "muster"]] {
+        systemd::run(cluster, "h3", fault).success();
+        machines.run("MUSTER host rm --identity id H3").assert_exit(1, "does not respond");
+        assert!(has_muster("h3"), "nothing was changed");
+    }
     systemd::run(cluster, "h3", &["systemctl", "start", "muster"]).success();
     machines.run("MUSTER host rm --identity id H3").success();
     assert!(!has_muster("h3"), "the program is gone");

@@ -44,9 +44,13 @@ if [ ! -S /run/muster.sock ] && has ss && [ -n "$(ss -Hlun 'sport = :7400')" ]; 
 if has ss; then
   say listening "$(ss -Hltnp | awk '!/"muster"|"exe"/ { sub(".*:", "", $4); printf "%s ", $4 }')"
 fi
-if [ -n "$(ls -A /var/lib/muster 2>/dev/null)" ] && ! systemctl is-active --quiet muster 2>/dev/null; then say agent stopped; fi
-echo nodes
-if has muster; then muster --socket /run/muster.sock nodes --json 2>/dev/null; fi
+nodes() { "${path:-muster}" --socket /run/muster.sock nodes --json; }
+[ -x "$path" ] || path=
+if ! listed=$(nodes 2>/dev/null) && [ -n "$(ls -A /var/lib/muster 2>/dev/null)" ]; then
+  # In every release, this is how an agent says that it has no cluster.
+  nodes 2>&1 | grep -q '^error: this host ' || say agent silent
+fi
+printf 'nodes\n%s\n' "$listed"
 exit 0
 "#;
 
@@ -84,8 +88,8 @@ pub(crate) struct MachineFacts {
     pub(crate) port_is_used: bool,
     /// TCP ports on which other programs listen.
     pub(crate) listening: Vec<u16>,
-    /// Whether agent state exists but the agent is not running, so its cluster membership is unknown.
-    pub(crate) has_stopped_agent: bool,
+    /// Whether agent state exists but the agent does not respond, so its cluster membership is unknown.
+    pub(crate) has_silent_agent: bool,
     /// The hosts of its cluster, if it has one.
     pub(crate) nodes: Vec<Node>,
 }
@@ -139,7 +143,7 @@ impl MachineFacts {
                     survey.service = Some((path.to_owned(), options.trim().to_owned()));
                 }
                 "service-hash" => survey.service_hash = Some(value.to_owned()),
-                "agent" => survey.has_stopped_agent = true,
+                "agent" => survey.has_silent_agent = true,
                 "port" => survey.port_is_used = true,
                 "listening" => {
                     let all = value.split_whitespace();
@@ -150,8 +154,6 @@ impl MachineFacts {
         }
         // Without a cluster, there is no list.
         survey.nodes = serde_json::from_str(nodes).unwrap_or_default();
-        // An agent may run without systemd.
-        survey.has_stopped_agent &= survey.nodes.is_empty();
         survey
     }
 }

@@ -23,10 +23,12 @@ echo "error: the agent did not remove all containers" >&2
 exit 1
 "#;
 
-/// Removes the containers when no agent is running. Keeps anonymous volumes.
+/// Stops the agent, and removes the containers and networks that it has left. Keeps anonymous volumes.
 const REMOVE_CONTAINERS_SCRIPT: &str = r#"
+if systemctl cat muster >/dev/null 2>&1; then systemctl stop muster || exit; fi
 left=$(docker ps --all --quiet --filter label=muster.app) || exit
-[ -z "$left" ] || { docker stop $left && docker rm $left; }
+[ -z "$left" ] || { docker stop $left && docker rm $left; } || exit
+docker network prune --force --filter label=muster.app
 "#;
 
 /// Stops and disables the agent. `agent uninstall` does not touch a unit installed by a package.
@@ -52,7 +54,7 @@ pub(crate) struct RmArgs {
     /// The machine, as for `ssh`; the user must be root or may use `sudo` without a password
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machine: String,
-    /// Remove it even if it has the only copy of a volume that an app uses, or its agent is not running
+    /// Remove it even if it has the only copy of a volume that an app uses, or its agent does not respond
     #[arg(long)]
     force: bool,
     /// Private key for `ssh`
@@ -76,10 +78,10 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> CliResult {
 
 async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(), CliError> {
     let survey = MachineFacts::gather(machine).await?;
-    if survey.has_stopped_agent && !args.force {
-        let message = format!("the agent on `{}` is not running", machine.target);
+    if survey.has_silent_agent && !args.force {
+        let message = format!("the agent on `{}` does not respond", machine.target);
         return Err(CliError::user(message).hint(
-            "run `systemctl start muster` there, so that its replicas can move first; if it cannot start, add `--force`",
+            "run `systemctl restart muster` there, so that its replicas can move first; if it cannot start, add `--force`",
         ));
     }
     let host = survey.local_node().map(|node| node.id.clone());
@@ -105,7 +107,7 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
         context.printer.say("muster would be removed; nothing was changed");
         return Ok(());
     }
-    if survey.has_stopped_agent {
+    if survey.has_silent_agent {
         machine.run(REMOVE_CONTAINERS_SCRIPT).await?;
         context.printer.warn("if its cluster still lists it, remove it with `muster node rm`");
     }
