@@ -64,8 +64,8 @@ def compose_file(app: str, variant_name: str, version: int, receiver: str) -> di
 def command_line(action: Action, timeout_s: int) -> list[str]:
     """Returns the arguments of `muster`, without the Compose file."""
     lines = {
-        "up": "up --wait --timeout {t}",
-        "up-d": "up --detach",
+        "up": "up --yes --wait --timeout {t}",
+        "up-d": "up --yes --detach",
         "down": "down --timeout {t}",
         "down-v": "down -v --timeout {t}",
         "stop": "stop --wait-timeout {t}",

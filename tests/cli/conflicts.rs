@@ -89,3 +89,60 @@ fn up_confirms_a_changed_bind_mount_target() {
         host.refuses(up, "but would get it at `/var/lib/postgresql/dat` instead");
     });
 }
+
+#[test]
+fn up_confirms_other_data_at_the_same_target() {
+    isolated(|| {
+        let host = host_with_postgres();
+        host.sandbox.write("../disk/PG_VERSION", "15");
+        let write = |source: &str| {
+            let mount = format!("{source}:/var/lib/postgresql/data");
+            let volumes = "volumes: {data: , dta: , alias: {name: shop_data}}\n";
+            host.sandbox.write("db.yaml", &postgres_file(&mount, volumes));
+        };
+        let up = "-p shop -f db.yaml up --no-monitor";
+        write("data");
+        host.succeeds(up);
+        for other in ["dta", "./data", "../disk"] {
+            write(other);
+            host.refuses(up, "in `shop_data`, but would get `");
+        }
+        write("alias");
+        host.succeeds(up);
+        write("../disk");
+        host.succeeds(&format!("{up} --yes"));
+        for other in ["../dsik", "data"] {
+            write(other);
+            host.refuses(up, "/disk`, but would get `");
+        }
+    });
+}
+
+#[test]
+fn up_confirms_every_edit_that_hides_a_database() {
+    isolated(|| {
+        let host = host_with_postgres();
+        let file = "services:
+  db:
+    image: postgres:15
+    environment: {PGDATA: /pg/main}
+    volumes: ['store:/pg']
+volumes: {store: }";
+        let up = "-p shop -f db.yaml up --no-monitor --remove-orphans";
+        host.sandbox.write("db.yaml", file);
+        host.succeeds(up);
+        let renamed = file.replace("db:", "sql:");
+        for (edited, expected) in [
+            (file.replace("/pg/main", "/pg/mian"), "but `PGDATA` would be `/pg/mian`"),
+            (file.replace("PGDATA", "PG_DATA"), "has its database in `/pg/main`"),
+            (file.replace("'store:/pg'", ""), "but would start without it"),
+            (file.replace("store:/pg", "/pg"), "but would start without it"),
+            (renamed.replace("store", "other"), "in `shop_store`, but would get `shop_other`"),
+        ] {
+            host.sandbox.write("db.yaml", &edited);
+            host.refuses(up, expected);
+        }
+        host.sandbox.write("db.yaml", &renamed);
+        host.succeeds(up);
+    });
+}

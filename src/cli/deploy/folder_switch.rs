@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::data_mounts::{Change, DataMounts};
 use super::desired::DesiredApp;
 use super::folder_owner::{self, Project};
 use crate::Context;
@@ -11,8 +12,8 @@ use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
 use muster_api::client::Client;
 use muster_model::{
-    ContainerSpec, Intent, Mount, MountSource, Revision, VolumeSpec, clean_path, is_path_name,
-    is_within,
+    ContainerSpec, Deployment, Intent, Mount, MountSource, Revision, ServiceName, VolumeSpec,
+    clean_path, is_path_name, is_within,
 };
 
 /// A mount whose data changes.
@@ -77,8 +78,7 @@ pub(super) async fn describe(
     let last_run = previous.as_deref().or(Some(current)).filter(|it| it.intent == Intent::Run);
     let mut found = Vec::new();
     if let Some(old) = last_run {
-        found.extend(switches(old, new, &wanted.folder));
-        found.extend(changed_targets(old, new));
+        found.extend(switches(old, wanted));
         found.extend(changed_driver_options(old, new));
     }
     // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
@@ -134,75 +134,74 @@ fn switches_from_kept(kept: &BTreeMap<String, String>, wanted: &DesiredApp) -> V
     unused.filter_map(switch).collect()
 }
 
-/// Returns the mounts whose data changes. `home` is the project folder of `new`.
-fn switches(old: &Revision, new: &Revision, home: &str) -> Vec<Switch> {
-    let mut found = Vec::new();
-    for (service, deployment) in &new.deployments {
-        let Some(before) = old.deployments.get(service) else { continue };
-        for Mount { target, source, read_only, .. } in &before.container.mounts {
-            let next = ProjectPath::at(target, &deployment.container, new, home);
-            let (was, volume) = match (source, &next) {
-                (MountSource::Volume { name, .. }, Some(next)) if next.key() != Some(name) => {
-                    let Some(folder) = old.folder_of_volume(name) else { continue };
-                    let volume = old.volume_names(name, 0, None).into_iter().next();
-                    (format!("the cluster's `{folder}`"), volume)
-                }
-                (MountSource::Bind { path, .. }, Some(ProjectPath::Volume { folder, .. }))
-                    if path.ends_with(folder.trim_start_matches('.')) =>
-                {
-                    (format!("`{path}` on a host"), None)
-                }
-                (MountSource::Bind { path, .. }, Some(ProjectPath::HostFolder(next)))
-                    if path != next && !read_only && !Path::new(next).is_file() =>
-                {
-                    (format!("`{path}`"), Some(path.clone()))
-                }
-                _ => continue,
-            };
-            let Some(next) = next.as_ref().map(ProjectPath::describe) else { continue };
-            let message =
-                format!("`{service}` has its data for `{target}` in {was}, but would get {next}");
-            found.push(Switch { message, volume });
-        }
-    }
-    found
-}
-
-/// Returns the mounts whose target changes, which would leave the old target empty.
-fn changed_targets(old: &Revision, new: &Revision) -> Vec<Switch> {
-    let mut found = Vec::new();
-    for (service, deployment) in &new.deployments {
-        let Some(before) = old.deployments.get(service) else { continue };
-        let (was, now) =
-            (data_mounts(&before.container, old), data_mounts(&deployment.container, new));
-        for (mount, data) in was.iter().filter(|(mount, _)| !mount.read_only) {
-            let has = |mounts: &[(&Mount, String)], target: &str| {
-                mounts.iter().any(|(it, name)| it.target == target && name == data)
-            };
-            let moved = now.iter().find(|(it, name)| name == data && !has(&was, &it.target));
-            let Some((next, _)) = moved.filter(|_| !has(&now, &mount.target)) else { continue };
-            let message = format!(
-                "`{service}` has its data at `{}`, but would get it at `{}` instead",
-                mount.target, next.target
-            );
+/// Returns the mounts whose data changes.
+fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
+    let (new, mut found) = (&wanted.translation.revision, Vec::new());
+    for (service, Deployment { container, .. }) in &new.deployments {
+        let own = old.deployments.get(service).map(|it| &it.container);
+        let Some(before) = own.or_else(|| predecessor(container, old, wanted)) else { continue };
+        let (was, now) = (DataMounts::of(before, old), DataMounts::of(container, new));
+        // Git has no `--yes`: there, a commit without the mount confirms a switch.
+        let may_unmount = own.is_none() || wanted.source.is_none();
+        let switch = |change: Change| Switch {
+            message: format!("`{service}` {}", change.description),
             // `volume ls` omits paths outside the project, so assume that every path holds data.
-            let volume = Some(data.clone()).filter(|name| !is_path_name(name));
-            let is_file =
-                volume.is_none() && Path::new(data).metadata().is_ok_and(|it| !it.is_dir());
-            found.extend((!is_file).then_some(Switch { message, volume }));
+            volume: Some(change.data).filter(|name| !is_path_name(name)),
+        };
+        for mount in &before.mounts {
+            let next = ProjectPath::at(&mount.target, container, new, &wanted.folder);
+            let in_project = next.and_then(|next| project_switch(service, mount, old, &next));
+            found.extend(in_project.or_else(|| was.change(mount, &now, may_unmount).map(switch)));
         }
+        found.extend(was.pgdata_change(&now).map(switch));
     }
     found
 }
 
-/// Returns the mounts of volumes and paths, with the name of each in `volume ls`.
-fn data_mounts<'a>(container: &'a ContainerSpec, revision: &Revision) -> Vec<(&'a Mount, String)> {
-    let name = |mount: &Mount| match &mount.source {
-        MountSource::Volume { name, .. } => revision.volume_names(name, 0, None).pop_first(),
-        MountSource::Bind { path, .. } => Some(clean_path(path)),
-        MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+/// Returns the service that a new one probably renames: it has the same image, and has left the file.
+fn predecessor<'a>(
+    container: &ContainerSpec,
+    old: &'a Revision,
+    wanted: &DesiredApp,
+) -> Option<&'a ContainerSpec> {
+    let has_left = |service: &ServiceName| {
+        wanted.selected.is_empty()
+            && !wanted.inactive.contains(service)
+            && wanted.translation.revision.deployment(service).is_none()
     };
-    container.mounts.iter().filter_map(|mount| Some((mount, name(mount)?))).collect()
+    let left = old.deployments.iter().filter(|(service, _)| has_left(service));
+    let tagged = |it: &ContainerSpec| it.image.split('@').next().map(str::to_owned);
+    let mut same = left.map(|(_, it)| &it.container).filter(|it| tagged(it) == tagged(container));
+    same.next().filter(|_| same.next().is_none())
+}
+
+/// Detects that a mount would get another copy of a project folder.
+fn project_switch(
+    service: &ServiceName,
+    Mount { target, source, read_only, .. }: &Mount,
+    old: &Revision,
+    next: &ProjectPath<'_>,
+) -> Option<Switch> {
+    let (was, volume) = match (source, next) {
+        (MountSource::Volume { name, .. }, _) if next.key() != Some(name) => {
+            let folder = old.folder_of_volume(name)?;
+            (format!("the cluster's `{folder}`"), old.volume_names(name, 0, None).pop_first())
+        }
+        (MountSource::Bind { path, .. }, ProjectPath::Volume { folder, .. })
+            if path.ends_with(folder.trim_start_matches('.')) =>
+        {
+            (format!("`{path}` on a host"), None)
+        }
+        (MountSource::Bind { path, .. }, ProjectPath::HostFolder(next))
+            if path != next && !read_only && !Path::new(next).is_file() =>
+        {
+            (format!("`{path}`"), Some(path.clone()))
+        }
+        _ => return None,
+    };
+    let next = next.describe();
+    let message = format!("`{service}` has its data for `{target}` in {was}, but would get {next}");
+    Some(Switch { message, volume })
 }
 
 /// Returns the volumes whose driver or options change. Docker only applies them when it creates a volume.

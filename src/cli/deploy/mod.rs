@@ -2,6 +2,7 @@
 
 pub(crate) mod autostart;
 mod closed_ports;
+mod data_mounts;
 mod dependencies;
 pub(crate) mod desired;
 pub(crate) mod drain;

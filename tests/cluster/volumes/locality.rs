@@ -191,8 +191,9 @@ fn check_renamed_volume(cluster: &Cluster) {
         "note: `diary_data` replaces `diary_db` and starts empty; the data of `diary_db` stays on \
          `{host}`\n  hint: to keep using its data, set `name: diary_db` for the volume `data`\n"
     );
-    for command in ["plan", "up"] {
-        let output = cluster.muster_in("h2", &folder, &[command]);
+    cluster.muster_in("h2", &folder, &["up"]).assert_exit(1, "but would get `diary_data`");
+    for command in [&["plan"][..], &["up", "--yes"]] {
+        let output = cluster.muster_in("h2", &folder, command);
         assert!(output.stderr.contains(&message), "{output:?}");
     }
     cluster.muster("h1", &["down", "-p", "diary"]).success();

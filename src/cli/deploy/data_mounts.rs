@@ -1,0 +1,105 @@
+//! Compares the data that two versions of a container find at their paths. `folder_switch` asks the user about it.
+
+use std::path::Path;
+
+use muster_logic::volumes::protection::is_host_path;
+use muster_model::{
+    ContainerSpec, Mount, MountSource, Revision, clean_path, is_path_name, relative_to,
+};
+
+/// The data directory of the official image, up to PostgreSQL 17.
+const DEFAULT_PGDATA: &str = "/var/lib/postgresql/data";
+
+/// Data that a container would no longer find.
+pub(super) struct Change {
+    /// Its host path or Docker volume.
+    pub(super) data: String,
+    /// Completes a sentence that begins with the service.
+    pub(super) description: String,
+}
+
+/// The mounts of a container.
+pub(super) struct DataMounts<'a> {
+    container: &'a ContainerSpec,
+    revision: &'a Revision,
+}
+
+/// Where the files of a container path are stored.
+struct Location {
+    /// The host path or Docker volume that is mounted.
+    data: String,
+    /// `data`, and the path inside it.
+    path: String,
+}
+
+impl<'a> DataMounts<'a> {
+    pub(super) fn of(container: &'a ContainerSpec, revision: &'a Revision) -> Self {
+        Self { container, revision }
+    }
+
+    /// Detects that a writable mount would have other data in `next`, or none.
+    pub(super) fn change(&self, mount: &Mount, next: &Self, may_unmount: bool) -> Option<Change> {
+        let target = &mount.target;
+        let Location { data, path } = self.locate(target)?;
+        let has_it = |mounts: &Self, at: &str| mounts.locate(at).is_some_and(|it| it.path == path);
+        // From a laptop, the project's own files travel with the app instead of being mounted.
+        let is_shipped = next.container.files.iter().any(|it| it.mount.as_ref() == Some(target));
+        if mount.read_only || is_shipped || has_it(next, target) || !may_hold_data(&data) {
+            return None;
+        }
+        let mut targets = next.container.mounts.iter().map(|mount| &mount.target);
+        let is_unmounted = targets.clone().all(|at| at != target);
+        let moved = targets.find(|at| has_it(next, at) && !has_it(self, at));
+        let has = format!("has its data for `{target}` in `{path}`");
+        let description = match (moved, next.locate(target)) {
+            (Some(at), _) => {
+                format!("has its data at `{target}`, but would get it at `{at}` instead")
+            }
+            (None, _) if is_unmounted && may_unmount => return None,
+            (None, Some(other)) if is_file(&other.path) => return None,
+            (None, Some(other)) => format!("{has}, but would get `{}`", other.path),
+            (None, None) => format!("{has}, but would start without it"),
+        };
+        Some(Change { data, description })
+    }
+
+    /// Detects that `PGDATA` would lead PostgreSQL to another directory, where it creates an empty database.
+    pub(super) fn pgdata_change(&self, next: &Self) -> Option<Change> {
+        let [before, after] = [self, next].map(|mounts| {
+            let value = mounts.container.environment.get("PGDATA");
+            clean_path(value.map_or(DEFAULT_PGDATA, String::as_str))
+        });
+        let Location { data, path } = self.locate(&before)?;
+        let is_kept = before == after || next.locate(&after).is_some_and(|it| it.path == path);
+        let description =
+            format!("has its database in `{before}`, but `PGDATA` would be `{after}`");
+        (!is_kept).then_some(Change { data, description })
+    }
+
+    /// Returns `None` unless the innermost mount above a path is a host path or a named volume.
+    fn locate(&self, path: &str) -> Option<Location> {
+        let mounts = self.container.mounts.iter();
+        let covering = mounts.filter_map(|it| Some((&it.source, relative_to(path, &it.target)?)));
+        let (source, rest) = covering.min_by_key(|(_, rest)| rest.len())?;
+        let (volume, subpath) = match source {
+            MountSource::Volume { name, subpath, .. } => {
+                (self.revision.volume_names(name, 0, None).pop_first(), subpath.as_deref())
+            }
+            MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
+                (None, None)
+            }
+        };
+        let data = self.revision.mounted_path(source).or(volume)?;
+        let path = clean_path(&format!("{data}/{}/{rest}", subpath.unwrap_or_default()));
+        Some(Location { data, path })
+    }
+}
+
+/// Returns false for paths of the system, and for single files.
+fn may_hold_data(name: &str) -> bool {
+    !is_path_name(name) || !is_host_path(name) && !is_file(name)
+}
+
+fn is_file(name: &str) -> bool {
+    is_path_name(name) && Path::new(name).metadata().is_ok_and(|found| !found.is_dir())
+}
