@@ -103,7 +103,7 @@ async fn mounting(
 pub(super) async fn inspect_volume(
     daemon: &Daemon,
     name: &str,
-) -> Result<Option<bollard::models::Volume>, EngineError> {
+) -> Result<Option<Volume>, EngineError> {
     let action = format!("inspect volume `{name}`");
     let inspect = |docker: Docker| async move { docker.inspect_volume(name).await };
     not_found_as_none(daemon.call(&action, QUERY_TIMEOUT, inspect).await)

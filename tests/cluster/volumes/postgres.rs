@@ -40,11 +40,17 @@ fn second_server_never_starts_on_the_same_files() {
     let bound = "volumes: {data: {driver_opts: {type: none, o: bind, device: /srv/link}}}";
     assert_refused("bound", "data", bound);
     let run = |command: &str| {
-        cluster.shell("h1", &cluster.folder("first"), &format!("MUSTER run -T first {command}"))
+        cluster.shell(
+            "h1",
+            &cluster.folder("first"),
+            &format!("MUSTER run -T -u postgres first {command}"),
+        )
     };
     run(&format!("ls {DATA}/PG_VERSION")).success();
     let second = run("");
     assert!(second.code != 0 && second.stderr.contains(REFUSAL), "{second:?}");
+    let hidden = run("timeout 60 postgres -k /tmp");
+    assert!(format!("{hidden:?}").contains("pre-existing shared memory block"), "{hidden:?}");
 
     cluster.control(&["kill", "h1"]);
     cluster.boot("h1");

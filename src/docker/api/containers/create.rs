@@ -7,6 +7,7 @@ use bollard::models::{ContainerCreateBody, HostConfigLogConfig};
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
 
 use super::convert::create_body;
+use super::postgres::ipc;
 use crate::api::error::or_no_image;
 use crate::api::images;
 use crate::api::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
@@ -29,6 +30,9 @@ pub(super) async fn create(
         && let Some((name, _)) = images::find(daemon, image).await?
     {
         body.image = Some(name);
+    }
+    if let Some(mode) = ipc::mode(daemon, container).await? {
+        body.host_config.get_or_insert_default().ipc_mode = Some(mode);
     }
     let defaults = container.spec.logging.is_none().then_some(&session.has_unlimited_logs);
     if !defaults.is_some_and(|known| known.load(Ordering::Relaxed)) {

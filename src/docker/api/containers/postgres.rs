@@ -2,6 +2,7 @@
 //! containers do not share, so both servers would start and corrupt the files. Databases that use file locks need no guard.
 
 mod detect;
+pub(super) mod ipc;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

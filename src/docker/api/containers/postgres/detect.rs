@@ -37,7 +37,8 @@ fn server_options(command: &str) -> Option<Vec<&str>> {
     let start = (0..words.len()).find(|at| {
         let (before, word) = (at.checked_sub(1).map_or("", |at| words[at]), words[*at]);
         let is_program = before.ends_with(".sh")
-            || matches!(before, "" | "-c" | "--" | "exec" | "&&")
+            || matches!(before, "" | "--" | "exec" | "&&" | "|")
+            || before.starts_with('-') && before.ends_with('c')
             || before.ends_with(';');
         match word.rsplit('/').next() {
             Some("postgres" | "postmaster") => is_program,
@@ -150,6 +151,7 @@ mod tests {
             ("sh -c 'chown postgres /key && exec postgres -D $PGDATA'", Some("/pg")),
             ("sh -c 'pg_ctl -w start; psql'", Some("/pg")),
             ("docker-entrypoint.sh pg_ctl status", None),
+            ("bash -ec 'postgres -p 5433'", Some("/pg")),
             ("/start.sh postgres", Some("/pg")),
             ("docker-entrypoint.sh postgres --version", None),
             ("docker-entrypoint.sh psql -U postgres", None),
