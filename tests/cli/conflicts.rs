@@ -137,6 +137,8 @@ volumes: {store: }";
             (file.replace("PGDATA", "PG_DATA"), "has its database in `/pg/main`"),
             (file.replace("'store:/pg'", ""), "but would start without it"),
             (file.replace("store:/pg", "/pg"), "but would start without it"),
+            (file.replace("/pg']", "/pg']\n    tmpfs: [/pg/main]"), "would hide it"),
+            (renamed.replace("'store:/pg'", "").replace(":15", ":16"), "would start without it"),
             (renamed.replace("store", "other"), "in `shop_store`, but would get `shop_other`"),
         ] {
             host.sandbox.write("db.yaml", &edited);

@@ -63,24 +63,45 @@ impl<'a> DataMounts<'a> {
         Some(Change { data, description })
     }
 
-    /// Detects that `PGDATA` would lead PostgreSQL to another directory, where it creates an empty database.
+    /// Detects that PostgreSQL would get another directory, where it creates an empty database.
     pub(super) fn pgdata_change(&self, next: &Self) -> Option<Change> {
         let [before, after] = [self, next].map(|mounts| {
             let value = mounts.container.environment.get("PGDATA");
             clean_path(value.map_or(DEFAULT_PGDATA, String::as_str))
         });
         let Location { data, path } = self.locate(&before)?;
-        let is_kept = before == after || next.locate(&after).is_some_and(|it| it.path == path);
-        let description =
-            format!("has its database in `{before}`, but `PGDATA` would be `{after}`");
-        (!is_kept).then_some(Change { data, description })
+        if next.locate(&after).is_some_and(|it| it.path == path) {
+            return None;
+        }
+        let cause = if before == after {
+            // `change` reports the mounts that were there before.
+            let [outer, inner] = [self, next].map(|it| Some(&it.innermost(&before)?.0.target));
+            let inner = inner.filter(|inner| outer.is_some_and(|it| it.len() < inner.len()))?;
+            format!("the mount at `{inner}` would hide it")
+        } else {
+            format!("`PGDATA` would be `{after}`")
+        };
+        Some(Change { data, description: format!("has its database in `{before}`, but {cause}") })
+    }
+
+    /// Returns the mounts of `next` that would replace an anonymous volume, if the image declares one at their target.
+    pub(super) fn first_mounts(&self, next: &Self) -> impl Iterator<Item = &'a Mount> {
+        let is_explicit = |mount: &&Mount| mount.source != MountSource::Anonymous;
+        next.container.mounts.iter().filter(is_explicit).filter(move |mount| {
+            self.container.mounts.iter().filter(is_explicit).all(|it| it.target != mount.target)
+        })
+    }
+
+    /// Returns the innermost mount above a path, and the rest of that path.
+    fn innermost<'p>(&self, path: &'p str) -> Option<(&'a Mount, &'p str)> {
+        let mounts = self.container.mounts.iter();
+        let covering = mounts.filter_map(|it| Some((it, relative_to(path, &it.target)?)));
+        covering.min_by_key(|(_, rest)| rest.len())
     }
 
     /// Returns `None` unless the innermost mount above a path is a host path or a named volume.
     fn locate(&self, path: &str) -> Option<Location> {
-        let mounts = self.container.mounts.iter();
-        let covering = mounts.filter_map(|it| Some((&it.source, relative_to(path, &it.target)?)));
-        let (source, rest) = covering.min_by_key(|(_, rest)| rest.len())?;
+        let (Mount { source, .. }, rest) = self.innermost(path)?;
         let (volume, subpath) = match source {
             MountSource::Volume { name, subpath, .. } => {
                 (self.revision.volume_names(name, 0, None).pop_first(), subpath.as_deref())

@@ -12,9 +12,10 @@ use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
 use muster_api::client::Client;
 use muster_model::{
-    ContainerSpec, Deployment, Intent, Mount, MountSource, Revision, ServiceName, VolumeSpec,
-    clean_path, is_path_name, is_within,
+    ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId, Revision, ServiceName,
+    VolumeSpec, clean_path, is_path_name, is_within, split_reference,
 };
+use muster_views::engine_requests::anonymous_names;
 
 /// A mount whose data changes.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,10 +82,13 @@ pub(super) async fn describe(
         found.extend(switches(old, wanted));
         found.extend(changed_driver_options(old, new));
     }
+    let mut anonymous = replaced_anonymous_volumes(current, wanted);
     // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
     let has_kept = current.intent == Intent::Remove
         || current.volumes.keys().any(|name| current.folder_of_volume(name).is_some());
-    if last_run.is_none() && has_kept || found.iter().any(|switch| switch.volume.is_some()) {
+    if last_run.is_none() && has_kept
+        || found.iter().chain(&anonymous).any(|switch| switch.volume.is_some())
+    {
         let all = client.volumes().await?;
         let views = || all.hosts.iter().flat_map(|host| &host.volumes);
         // A path has a description while it is missing, as after the project folder was renamed.
@@ -99,6 +103,9 @@ pub(super) async fn describe(
             found = switches_from_kept(&kept.chain(listed).collect(), wanted);
         }
         found.retain(|switch| switch.volume.as_ref().is_none_or(may_exist));
+        anonymous
+            .retain(|switch| present().any(|it| switch.volume.as_ref() == Some(&it.volume.name)));
+        found.append(&mut anonymous);
     }
     let mut messages: Vec<String> = found.into_iter().map(|switch| switch.message).collect();
     if let Some(project) = &project {
@@ -142,7 +149,7 @@ fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
         let Some(before) = own.or_else(|| predecessor(container, old, wanted)) else { continue };
         let (was, now) = (DataMounts::of(before, old), DataMounts::of(container, new));
         // Git has no `--yes`: there, a commit without the mount confirms a switch.
-        let may_unmount = own.is_none() || wanted.source.is_none();
+        let may_unmount = wanted.source.is_none();
         let switch = |change: Change| Switch {
             message: format!("`{service}` {}", change.description),
             // `volume ls` omits paths outside the project, so assume that every path holds data.
@@ -154,6 +161,27 @@ fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
             found.extend(in_project.or_else(|| was.change(mount, &now, may_unmount).map(switch)));
         }
         found.extend(was.pgdata_change(&now).map(switch));
+    }
+    found
+}
+
+/// Returns the anonymous volumes that new mounts would replace. Only the hosts know which of them exist.
+fn replaced_anonymous_volumes(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
+    let (new, mut found) = (&wanted.translation.revision, Vec::new());
+    // A deployment from Git could not confirm them.
+    for (service, deployment) in new.deployments.iter().filter(|_| wanted.source.is_some()) {
+        let Some(before) = old.deployments.get(service) else { continue };
+        let was = DataMounts::of(&before.container, old);
+        let replica = ReplicaId { app: new.app.clone(), service: service.clone(), index: 1 };
+        for Mount { target, .. } in was.first_mounts(&DataMounts::of(&deployment.container, new)) {
+            for name in anonymous_names(&replica, &[], [target]) {
+                let message = format!(
+                    "`{service}` has its data for `{target}` in the anonymous volume `{name}`, which the new mount \
+                     would replace"
+                );
+                found.push(Switch { message, volume: Some(name) });
+            }
+        }
     }
     found
 }
@@ -170,8 +198,9 @@ fn predecessor<'a>(
             && wanted.translation.revision.deployment(service).is_none()
     };
     let left = old.deployments.iter().filter(|(service, _)| has_left(service));
-    let tagged = |it: &ContainerSpec| it.image.split('@').next().map(str::to_owned);
-    let mut same = left.map(|(_, it)| &it.container).filter(|it| tagged(it) == tagged(container));
+    let (repository, _) = split_reference(&container.image);
+    let mut same =
+        left.map(|(_, it)| &it.container).filter(|it| split_reference(&it.image).0 == repository);
     same.next().filter(|_| same.next().is_none())
 }
 

@@ -217,6 +217,9 @@ fn existing_container_waits_for_its_anonymous_volume() {
 
     sh(cluster, "h1", &format!("cd {volume} && rmdir _data && mv away _data")).success();
     app.assert_runs("h1", "one");
+
+    let first_mount = "cd pool/unnamed && sed -i 's|/data|./data:/data|' compose.yaml && MUSTER up";
+    sh(cluster, "h1", first_mount).assert_exit(1, "in the anonymous volume `unnamed_unnamed-1_");
 }
 
 #[test]
