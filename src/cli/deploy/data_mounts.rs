@@ -1,4 +1,4 @@
-//! Compares the data that two versions of a container find at their paths. `folder_switch` asks the user about it.
+//! Detects mount changes that would hide existing data. `folder_switch` asks the user to confirm them.
 
 use std::path::Path;
 
@@ -10,9 +10,9 @@ use muster_model::{
 /// The data directory of the official image, up to PostgreSQL 17.
 const DEFAULT_PGDATA: &str = "/var/lib/postgresql/data";
 
-/// Data that a container would no longer find.
+/// A change that would cut a container off from its data.
 pub(super) struct Change {
-    /// Its host path or Docker volume.
+    /// The host path or Docker volume that holds the data.
     pub(super) data: String,
     /// Completes a sentence that begins with the service.
     pub(super) description: String,
@@ -84,7 +84,7 @@ impl<'a> DataMounts<'a> {
         Some(Change { data, description: format!("has its database in `{before}`, but {cause}") })
     }
 
-    /// Returns the mounts of `next` that would replace an anonymous volume, if the image declares one at their target.
+    /// Returns the mounts that `next` adds. Each may replace an anonymous volume at the same target.
     pub(super) fn first_mounts(&self, next: &Self) -> impl Iterator<Item = &'a Mount> {
         let is_explicit = |mount: &&Mount| mount.source != MountSource::Anonymous;
         next.container.mounts.iter().filter(is_explicit).filter(move |mount| {
@@ -99,7 +99,7 @@ impl<'a> DataMounts<'a> {
         covering.min_by_key(|(_, rest)| rest.len())
     }
 
-    /// Returns `None` unless the innermost mount above a path is a host path or a named volume.
+    /// Resolves a container path. Returns `None` unless it is backed by a bind mount or a named volume.
     fn locate(&self, path: &str) -> Option<Location> {
         let (Mount { source, .. }, rest) = self.innermost(path)?;
         let (volume, subpath) = match source {
@@ -116,7 +116,7 @@ impl<'a> DataMounts<'a> {
     }
 }
 
-/// Returns false for paths of the system, and for single files.
+/// Returns false for system paths and single files.
 fn may_hold_data(name: &str) -> bool {
     !is_path_name(name) || !is_host_path(name) && !is_file(name)
 }

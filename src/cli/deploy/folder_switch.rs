@@ -186,7 +186,7 @@ fn replaced_anonymous_volumes(old: &Revision, wanted: &DesiredApp) -> Vec<Switch
     found
 }
 
-/// Returns the service that a new one probably renames: it has the same image, and has left the file.
+/// Detects a rename: returns the only removed service with the same image repository.
 fn predecessor<'a>(
     container: &ContainerSpec,
     old: &'a Revision,

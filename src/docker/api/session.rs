@@ -130,7 +130,7 @@ impl Daemon {
         self.network_lock.acquire().await.expect("the semaphore is never closed")
     }
 
-    /// Waits for exclusive permission to start a database server.
+    /// Acquires the lock that serializes database server starts.
     pub(super) async fn lock_database_starts(&self) -> SemaphorePermit<'_> {
         self.database_lock.acquire().await.expect("the semaphore is never closed")
     }

@@ -99,7 +99,7 @@ async fn shared_dir(
     if let Some((ours, theirs)) = declared_dir(own).zip(declared_dir(other)) {
         return shared_folder(daemon, (own, &ours), (other, &theirs)).await;
     }
-    // Some images start the server from a script. Two shells of `muster run` also have the same command.
+    // Some images start the server from a script. Skip `muster run`, whose shells also share a command.
     let is_interactive = own.config.as_ref().is_some_and(|it| it.stdin_once == Some(true));
     if is_interactive || command(own) != command(other) {
         return Ok(None);

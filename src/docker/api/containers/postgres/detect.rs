@@ -25,7 +25,7 @@ pub(super) fn is_server(command: &str) -> bool {
     server_options(command).is_some()
 }
 
-/// Returns the data directory of the server that a command line starts.
+/// Returns the data directory from `-D` or `PGDATA`, or `None` if the command does not start a server.
 pub(super) fn data_dir(command: &str, pgdata: Option<&str>) -> Option<String> {
     let options = server_options(command)?;
     let named = options.into_iter().skip_while(|word| *word != "-D").nth(1);
@@ -55,7 +55,7 @@ fn server_options(command: &str) -> Option<Vec<&str>> {
 
 /// Returns the id of a server process on a data directory. PostgreSQL makes that its working directory.
 pub(super) async fn server_process(folder: &Path) -> Option<u32> {
-    // The lock file is deleted by a clean shutdown, which saves most starts the search.
+    // A clean shutdown deletes the lock file, so most starts skip the scan of `/proc`.
     timeout(DISK_TIMEOUT, fs::metadata(folder.join("postmaster.pid"))).await.ok()?.ok()?;
     let mut processes = fs::read_dir("/proc").await.ok()?;
     while let Ok(Some(process)) = processes.next_entry().await {
@@ -125,7 +125,7 @@ pub(super) async fn find_data_dir(
 async fn was_served_at(folder: &Path, target: &Path) -> bool {
     for path in ["postmaster.pid", "postmaster.opts"].map(|name| folder.join(name)) {
         let mut text = String::new();
-        // A container could have put a pipe or a link there.
+        // Only read regular files: the container could have planted a FIFO or a symlink.
         if fs::symlink_metadata(&path).await.is_ok_and(|found| found.is_file())
             && let Ok(file) = fs::File::open(&path).await
             && file.take(FILE_SIZE_MAX).read_to_string(&mut text).await.is_ok()
