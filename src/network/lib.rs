@@ -44,6 +44,8 @@ mod sockets;
 mod subprocess;
 mod sysctl;
 mod table;
+#[cfg(test)]
+mod test_ports;
 
 use self::firewall::{firewalld, iptables};
 use std::collections::BTreeSet;

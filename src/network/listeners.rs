@@ -196,11 +196,11 @@ mod tests {
 
     use super::*;
     use crate::sockets::{ReuseMode, bind};
+    use crate::test_ports::free_port;
 
     #[test]
     fn ipv4_and_ipv6_ports_do_not_conflict() {
-        let v4 = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let v4 = TcpListener::bind((Ipv4Addr::UNSPECIFIED, v4.port())).unwrap();
+        let v4 = TcpListener::bind((Ipv4Addr::UNSPECIFIED, free_port())).unwrap();
         let port = v4.local_addr().unwrap().port();
         let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         assert_eq!(find_conflict(Protocol::Tcp, everywhere), None);
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn our_resolver_and_relay_are_not_conflicts() {
-        let resolver = TcpListener::bind("127.0.0.1:0").unwrap();
+        let resolver = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         let port = resolver.local_addr().unwrap().port();
         let relay = (Protocol::Tcp, SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)));
         let relay = bind(relay, ReuseMode::Exclusive).unwrap();
@@ -226,21 +226,21 @@ mod tests {
     #[test]
     fn port_conflict_names_the_process() {
         let me = format!("(process {})", std::process::id());
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+        let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         let message = find_conflict(Protocol::Tcp, tcp.local_addr().unwrap()).unwrap();
         assert!(message.ends_with(&me), "{message}");
-        let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         let message = find_conflict(Protocol::Udp, udp.local_addr().unwrap()).unwrap();
         assert!(message.ends_with(&me), "{message}");
     }
 
     #[test]
     fn our_resolver_does_not_block_its_port_on_other_addresses() {
-        let resolver = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let resolver = UdpSocket::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         let everywhere =
             SocketAddr::from((Ipv4Addr::UNSPECIFIED, resolver.local_addr().unwrap().port()));
         assert_eq!(find_conflict(Protocol::Udp, everywhere), None);
-        let everywhere = UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap();
+        let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, free_port()));
         let other = UdpSocket::bind(everywhere).unwrap();
         assert!(find_conflict(Protocol::Udp, everywhere).is_some());
         drop(other);
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn our_own_listener_is_not_foreign() {
-        let ours = TcpListener::bind("127.0.0.1:0").unwrap();
+        let ours = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         let address = ours.local_addr().unwrap();
         assert!(!has_foreign_listener(Protocol::Tcp, address));
         // A child process with an inherited socket also listens on it.
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn free_and_non_local_ports_are_not_conflicts() {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let free = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         assert_eq!(find_conflict(Protocol::Tcp, free), None);
         // An unassigned address from the documentation range.
         assert_eq!(find_conflict(Protocol::Tcp, "192.0.2.77:80".parse().unwrap()), None);

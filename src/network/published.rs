@@ -118,17 +118,13 @@ mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
+    use crate::test_ports::free_port;
     use muster_model::Affinity;
 
     fn published(port: u16, protocol: Protocol) -> BTreeSet<Published> {
         let host_ip = Some(Ipv4Addr::LOCALHOST.into());
         let (endpoints, affinity) = (BTreeSet::new(), Affinity::None);
         BTreeSet::from([Published { host_ip, port, protocol, endpoints, affinity }])
-    }
-
-    /// Returns a port that is currently free.
-    fn free_port() -> u16 {
-        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
     }
 
     #[tokio::test]
@@ -159,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn port_in_use_is_reported() {
-        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let other = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
         let port = other.local_addr().unwrap().port();
         let items = published(port, Protocol::Tcp);
         let (taken, problems) = PortReservations::default().ensure(&items);
@@ -172,7 +168,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_connections_do_not_block_a_reservation() {
-        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let other = TcpListener::bind(("127.0.0.1", free_port())).unwrap();
         let address = other.local_addr().unwrap();
         let mut client = std::net::TcpStream::connect(address).unwrap();
         // The side that closes first enters TIME_WAIT: here the server.

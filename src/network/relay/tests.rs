@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::test_ports::free_port;
 use muster_model::Affinity;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -13,11 +14,6 @@ fn published(host_ip: &str, protocol: Protocol, port: u16, endpoints: &[u16]) ->
     let endpoints = endpoints.iter().map(|port| (Ipv4Addr::LOCALHOST, *port)).collect();
     let host_ip = Some(host_ip.parse().unwrap());
     Published { host_ip, port, protocol, endpoints, affinity: Affinity::None }
-}
-
-/// Returns a port that is currently free.
-fn free_port() -> u16 {
-    TcpListener::bind("[::1]:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Starts a server that returns `name` and all received data once the client has finished sending.
@@ -121,7 +117,7 @@ fn port_refuses_connections_until_it_has_an_endpoint() {
 #[test]
 fn dead_endpoint_is_skipped_and_client_is_reset_if_none_remain() {
     let (mut host, port) = (Host::new(), free_port());
-    let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let gone = free_port();
     host.publish(&[published("::1", Protocol::Tcp, port, &[gone, endpoint("there")])]);
     for _ in 0..4 {
         assert_eq!(read_response(connect(port).unwrap()).unwrap(), "there!");
