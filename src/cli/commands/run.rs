@@ -15,7 +15,7 @@ use crate::deploy::desired::{DesiredApp, Selection};
 use crate::deploy::submit::{Wait, apply};
 use crate::deploy::{autostart, load, local_paths, one_off};
 use crate::errors::{CliError, CliResult, Outcome};
-use crate::ui::follow_run::{attach, attach_terminal, outcome};
+use crate::ui::follow_run::{attach, attach_terminal, await_start, outcome};
 use crate::ui::interactive::LocalIo;
 use muster_api::edits::ApplyOptions;
 use muster_api::{ForgetRun, StartRun};
@@ -171,7 +171,15 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
     };
     let run = client.start_run(&request).await?;
     let name = format!("{}/{}", run.name, run.run);
-    if args.detach {
+    context.set_interrupt_hint(format!(
+        "`{name}` is still running; show its output with `muster job logs {} {}`, or stop it with \
+         `muster job rm {} {}`",
+        run.name, run.run, run.name, run.run
+    ));
+    let started = await_start(context, &client, (&app, &run), args.detach).await?;
+    let never_ran =
+        started.state.is_over() && started.began.is_none() && started.exit_code.is_none();
+    if args.detach && !never_ran {
         if context.json {
             return context.finish_with_json(&run);
         }
@@ -186,12 +194,8 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
         };
         return context.printer.data(&shown).map(|()| Outcome::Done);
     }
-    context.set_interrupt_hint(format!(
-        "`{name}` is still running; show its output with `muster job logs {} {}`, or stop it with \
-         `muster job rm {} {}`",
-        run.name, run.run, run.name, run.run
-    ));
     let finished = match local_io {
+        _ if never_ran => started,
         LocalIo::OutputOnly => attach(context, &client, &app, &run).await?,
         LocalIo::Terminal | LocalIo::Pipes => {
             attach_terminal(context, &client, (&app, &run), local_io).await?

@@ -6,12 +6,14 @@ use futures_util::StreamExt;
 
 use super::interactive::{LocalIo, input_channel, interact};
 use crate::Context;
-use crate::deploy::follow::{RESPONSE_TIMEOUT, is_transient};
+use crate::deploy::follow::{RESPONSE_TIMEOUT, STALL_TIMEOUT, is_transient};
 use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::client::{Client, ClientError};
-use muster_api::{ApiError, AttachRequest, JobView, LogLine, LogsQuery, RunName, RunView};
+use muster_api::{
+    ApiError, AttachRequest, ForgetRun, JobView, LogLine, LogsQuery, ReplicaView, RunName, RunView,
+};
 use muster_docker::BoxStream;
-use muster_model::{AppName, RunState};
+use muster_model::{AppName, ReplicaId, RunState};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Polling interval while a user waits for a prompt.
@@ -85,7 +87,48 @@ pub(crate) async fn attach(
     }
 }
 
-/// Connects the terminal to a run until it ends. If that is no longer possible, prints its output.
+/// Waits until a run has started or ended. With `may_queue`, also returns if it has to wait for its turn or for a host.
+///
+/// # Errors
+///
+/// If its data is missing, it is removed, or the cluster does not respond.
+pub(crate) async fn await_start(
+    context: &Context,
+    client: &Client,
+    (app, run): (&AppName, &RunName),
+    may_queue: bool,
+) -> Result<RunView, CliError> {
+    let id = ReplicaId { app: app.clone(), service: run.name.clone(), index: run.run };
+    let (mut waited_for, mut checked) = (String::new(), Instant::now());
+    loop {
+        let now = fetch_with_retry(client, app, run).await?;
+        if now.began.is_some() || now.state.is_over() {
+            return Ok(now);
+        }
+        report_waiting(context, &now, &mut waited_for);
+        let mut is_queued = now.state == RunState::Queued;
+        if checked.elapsed() >= STALL_TIMEOUT {
+            checked = Instant::now();
+            let replica = client.app(app).await?.replicas.into_iter().find(|it| it.replica == id);
+            if let Some(ReplicaView { missing_data: Some(_), reason, .. }) = replica {
+                // Otherwise, it would start unexpectedly once the data is back.
+                client
+                    .forget_run(&ForgetRun { app: id.app, name: id.service, run: run.run })
+                    .await?;
+                let message =
+                    format!("run {} was cancelled: {}", run.run, reason.unwrap_or_default());
+                return Err(CliError::cluster(message));
+            }
+            is_queued |= now.host.is_empty();
+        }
+        if may_queue && is_queued {
+            return Ok(now);
+        }
+        tokio::time::sleep(FAST_POLL_INTERVAL).await;
+    }
+}
+
+/// Connects the terminal to a run that has started, until it ends. If that is no longer possible, prints its output.
 ///
 /// # Errors
 ///
@@ -96,15 +139,6 @@ pub(crate) async fn attach_terminal(
     (app, run): (&AppName, &RunName),
     local_io: LocalIo,
 ) -> Result<RunView, CliError> {
-    let mut waited_for = String::new();
-    loop {
-        let now = fetch_with_retry(client, app, run).await?;
-        if now.began.is_some() || now.state.is_over() {
-            break;
-        }
-        report_waiting(context, &now, &mut waited_for);
-        tokio::time::sleep(FAST_POLL_INTERVAL).await;
-    }
     let (input_tx, input) = input_channel();
     let request = AttachRequest { app: app.clone(), name: run.name.clone(), run: run.run };
     let output = match client.attach(&request, input).await {

@@ -47,10 +47,16 @@ fn second_server_never_starts_on_the_same_files() {
         )
     };
     run(&format!("ls {DATA}/PG_VERSION")).success();
-    let second = run("");
+    let second = sh("MUSTER -p first run -d first");
     assert!(second.code != 0 && second.stderr.contains(REFUSAL), "{second:?}");
     let hidden = run("timeout 60 postgres -k /tmp");
-    assert!(format!("{hidden:?}").contains("pre-existing shared memory block"), "{hidden:?}");
+    assert!(format!("{hidden:?}").contains("could not remove old lock file"), "{hidden:?}");
+
+    let shell = "MUSTER -p first run -d --name shell -e PGDATA=/elsewhere first sleep 1d";
+    sh(&format!("{shell} && MUSTER -p first restart first")).success();
+    await_server("first");
+    let late = sh(&format!("docker exec -u postgres shell timeout 60 postgres -k /tmp -D {DATA}"));
+    assert!(late.stderr.contains("Read-only file system"), "{late:?}");
 
     cluster.control(&["kill", "h1"]);
     cluster.boot("h1");
@@ -65,5 +71,6 @@ fn second_server_never_starts_on_the_same_files() {
     up("wrapped", "/srv/pg", script).success();
     await_server("wrapped");
     assert_refused("twin", "/srv/link", script);
+    assert_refused("other", "/srv/pg", &script.replace("server", "program"));
     assert_refused("plain", "/srv/pg", "");
 }

@@ -7,7 +7,7 @@ use bollard::models::{ContainerCreateBody, HostConfigLogConfig};
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
 
 use super::convert::create_body;
-use super::postgres::ipc;
+use super::postgres::fence;
 use crate::api::error::or_no_image;
 use crate::api::images;
 use crate::api::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
@@ -31,9 +31,22 @@ pub(super) async fn create(
     {
         body.image = Some(name);
     }
-    if let Some(mode) = ipc::mode(daemon, container).await? {
-        body.host_config.get_or_insert_default().ipc_mode = Some(mode);
-    }
+    let id = create_with_rotation(daemon, container, body.clone()).await?;
+    // Only Docker knows the container's variables and host paths, so the fence needs a second attempt.
+    let Some(paths) = fence::read_only_paths(daemon, container, &id).await.transpose() else {
+        return Ok(id);
+    };
+    discard(daemon, "protect the files of a PostgreSQL server", id).await?;
+    body.host_config.get_or_insert_default().readonly_paths = Some(paths?);
+    create_with_rotation(daemon, container, body).await
+}
+
+async fn create_with_rotation(
+    daemon: &Daemon,
+    container: &CreateContainer,
+    mut body: ContainerCreateBody,
+) -> Result<String, EngineError> {
+    let session = daemon.session().await?;
     let defaults = container.spec.logging.is_none().then_some(&session.has_unlimited_logs);
     if !defaults.is_some_and(|known| known.load(Ordering::Relaxed)) {
         // Docker does not report its log options, but merges them into those of a container.
@@ -44,9 +57,7 @@ pub(super) async fn create(
         if let Some(known) = defaults {
             known.store(true, Ordering::Relaxed);
         }
-        let options = Some(RemoveContainerOptions { v: true, force: false, link: false });
-        let remove = |docker: Docker| async move { docker.remove_container(&id, options).await };
-        daemon.call("set up log rotation", CREATE_TIMEOUT, remove).await?;
+        discard(daemon, "set up log rotation", id).await?;
     }
     let log = body.host_config.get_or_insert_default().log_config.get_or_insert_default();
     log.typ = Some("json-file".to_owned());
@@ -54,6 +65,13 @@ pub(super) async fn create(
         log.config.get_or_insert_default().entry(key.to_owned()).or_insert(value.to_owned());
     }
     send(daemon, container, body).await
+}
+
+/// Removes a container that has never started.
+async fn discard(daemon: &Daemon, action: &str, id: String) -> Result<(), EngineError> {
+    let options = Some(RemoveContainerOptions { v: true, force: false, link: false });
+    let remove = |docker: Docker| async move { docker.remove_container(&id, options).await };
+    daemon.call(action, CREATE_TIMEOUT, remove).await
 }
 
 async fn has_unlimited_log(daemon: &Daemon, id: &str) -> bool {

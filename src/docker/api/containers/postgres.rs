@@ -2,7 +2,7 @@
 //! containers do not share, so both servers would start and corrupt the files. Databases that use file locks need no guard.
 
 mod detect;
-pub(super) mod ipc;
+pub(super) mod fence;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -24,45 +24,70 @@ pub(super) async fn claim<'d>(
 ) -> Result<Option<SemaphorePermit<'d>>, EngineError> {
     let Some(own) = inspect(daemon, id).await? else { return Ok(None) };
     let is_running = own.state.as_ref().is_some_and(|state| state.running == Some(true));
+    // With `PGDATA`, any command may start a server.
+    let data_dir = declared_dir(&own).or_else(|| pgdata(&own).map(str::to_owned));
     if is_running
         || writable(&own.mounts).next().is_none()
-        || declared_dir(&own).is_none() && rivals(daemon, &own).await?.is_empty()
+        || data_dir.is_none() && conflicts(daemon, &own).await?.is_empty()
     {
         return Ok(None);
     }
     let permit = daemon.lock_database_starts().await;
-    if let Some(rival) = rivals(daemon, &own).await?.into_iter().find(|it| it.has_priority) {
-        return Err(refusal(&rival.folder, &format!("container `{}`", rival.name)));
+    if let Some(conflict) = conflicts(daemon, &own).await?.into_iter().find(|it| it.has_priority) {
+        return Err(refusal(&conflict.folder, &format!("container `{}`", conflict.name)));
     }
     // Finds a server that runs outside Docker, or was started by a script.
-    if let Some(path) = declared_dir(&own)
+    if let Some(path) = data_dir
         && let Some(folder) = host_path(daemon, &own, &path).await?
-        && let Some(pid) = server_process(&folder).await
+        && let Some(pid) = server_process(&folder).await?
+        && (declared_dir(&own).is_some() || !is_sidecar(daemon, &own).await?)
     {
         return Err(refusal(&folder, &format!("process {pid}")));
     }
     Ok(Some(permit))
 }
 
+/// Returns true if another running container of the same app can write to the `PGDATA` folder of this one. `up` asks
+/// before it deploys that.
+async fn is_sidecar(daemon: &Daemon, own: &ContainerInspectResponse) -> Result<bool, EngineError> {
+    let app = own.config.as_ref().and_then(|it| it.labels.as_ref()?.get(label::APP));
+    let Some((app, ours)) = app.zip(pgdata(own)) else { return Ok(false) };
+    let filters = HashMap::from([
+        ("label".to_owned(), vec![format!("{}={app}", label::APP)]),
+        ("status".to_owned(), vec!["running".to_owned(), "paused".to_owned()]),
+    ]);
+    let listed = daemon.list_containers("list containers", filters).await?;
+    for id in listed.into_iter().filter_map(|it| it.id) {
+        let Some(other) = inspect(daemon, &id).await? else { continue };
+        let theirs = pgdata(&other).unwrap_or(ours);
+        if shared_folder(daemon, (own, ours), (&other, theirs)).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 fn refusal(folder: &Path, user: &str) -> EngineError {
     EngineError::Refused {
         action: format!("start a second PostgreSQL server on `{}`", folder.display()),
         status: 409,
-        detail: format!("it belongs to {user}; give each server its own folder or volume"),
+        detail: format!(
+            "it belongs to {user}; give each server its own folder or volume, or mount it read-only"
+        ),
     }
 }
 
 /// Another server with the same data directory.
-struct Rival {
+struct Conflict {
     name: String,
     folder: PathBuf,
     has_priority: bool,
 }
 
-async fn rivals(
+async fn conflicts(
     daemon: &Daemon,
     own: &ContainerInspectResponse,
-) -> Result<Vec<Rival>, EngineError> {
+) -> Result<Vec<Conflict>, EngineError> {
     let all = daemon.list_containers("list containers", HashMap::new()).await?;
     let Some(listed) = all.iter().find(|it| it.id == own.id) else { return Ok(Vec::new()) };
     let (is_known, mut found) = (declared_dir(own).is_some(), Vec::new());
@@ -75,7 +100,7 @@ async fn rivals(
         }
         let id = other.id.as_deref().unwrap_or_default();
         let Some(details) = inspect(daemon, id).await? else { continue };
-        let Some(folder) = shared_dir(daemon, own, &details).await? else { continue };
+        let Some(folder) = contested_dir(daemon, own, &details).await? else { continue };
         let [app, other_app] = [listed, other].map(|it| it.labels.as_ref()?.get(label::APP));
         // Otherwise, a refused replica would take the data as soon as its server restarts, as after a reboot.
         let came_first = listed.state == Some(State::CREATED) && other_app.is_some();
@@ -85,13 +110,13 @@ async fn rivals(
             _ => true,
         };
         let name = details.name.as_deref().unwrap_or(id).trim_start_matches('/').to_owned();
-        found.push(Rival { name, folder, has_priority });
+        found.push(Conflict { name, folder, has_priority });
     }
     Ok(found)
 }
 
 /// Returns the host path of a data directory that both containers would serve.
-async fn shared_dir(
+async fn contested_dir(
     daemon: &Daemon,
     own: &ContainerInspectResponse,
     other: &ContainerInspectResponse,
@@ -106,7 +131,7 @@ async fn shared_dir(
     }
     for target in writable(&own.mounts).filter_map(|mount| mount.destination.as_deref()) {
         if let Some(folder) = shared_folder(daemon, (own, target), (other, target)).await?
-            && let Some(found) = find_data_dir(&folder, target, pgdata(own)).await
+            && let Some(found) = find_data_dir(&folder, target, pgdata(own)).await?
         {
             return Ok(Some(found));
         }
@@ -124,7 +149,7 @@ async fn shared_folder(
     let Some((ours, theirs)) = ours.zip(host_path(daemon, other, theirs).await?) else {
         return Ok(None);
     };
-    Ok(is_same_folder(&ours, &theirs).await.then_some(theirs))
+    Ok(is_same_folder(&ours, &theirs).await?.then_some(theirs))
 }
 
 /// Resolves a container path, unless it is read-only or private to the container.

@@ -1,4 +1,4 @@
-//! Recognizes PostgreSQL servers by their command line, and data directories by their files. Knows nothing of Docker.
+//! Recognizes PostgreSQL servers by their command line, and data directories by their files.
 
 use std::collections::VecDeque;
 use std::os::unix::fs::MetadataExt;
@@ -9,6 +9,7 @@ use tokio::fs;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
+use crate::EngineError;
 use muster_model::clean_path;
 
 /// Long enough for a disk to spin up. A file server that is down must not block other containers.
@@ -54,29 +55,44 @@ fn server_options(command: &str) -> Option<Vec<&str>> {
 }
 
 /// Returns the id of a server process on a data directory. PostgreSQL makes that its working directory.
-pub(super) async fn server_process(folder: &Path) -> Option<u32> {
-    // A clean shutdown deletes the lock file, so most starts skip the scan of `/proc`.
-    timeout(DISK_TIMEOUT, fs::metadata(folder.join("postmaster.pid"))).await.ok()?.ok()?;
-    let mut processes = fs::read_dir("/proc").await.ok()?;
-    while let Ok(Some(process)) = processes.next_entry().await {
+pub(super) async fn server_process(folder: &Path) -> Result<Option<u32>, EngineError> {
+    // The lock file proves nothing: a server keeps running for up to a minute after it is deleted.
+    let unreadable = |error| unverified(format!("cannot read `/proc`: {error}"));
+    let mut processes = fs::read_dir("/proc").await.map_err(unreadable)?;
+    while let Some(process) = processes.next_entry().await.map_err(unreadable)? {
         let Ok(pid) = process.file_name().to_string_lossy().parse() else { continue };
         let name = fs::read_to_string(process.path().join("comm")).await.unwrap_or_default();
         if matches!(name.trim_end(), "postgres" | "postmaster")
-            && is_same_folder(&process.path().join("cwd"), folder).await
+            && is_same_folder(folder, &process.path().join("cwd")).await?
         {
-            return Some(pid);
+            return Ok(Some(pid));
         }
     }
-    None
+    Ok(None)
 }
 
 /// Returns true if two paths lead to one folder, through whatever links and bind mounts. It need not exist yet.
-pub(super) async fn is_same_folder(first: &Path, second: &Path) -> bool {
-    let compare = async {
-        let first = identity(first).await;
-        first.is_some() && first == identity(second).await
-    };
-    first == second || timeout(DISK_TIMEOUT, compare).await.unwrap_or(false)
+pub(super) async fn is_same_folder(ours: &Path, theirs: &Path) -> Result<bool, EngineError> {
+    if ours == theirs {
+        return Ok(true);
+    }
+    let (own, other) =
+        tokio::join!(read_disk(ours, identity(ours)), timeout(DISK_TIMEOUT, identity(theirs)));
+    // If only their disk hangs, it is a different one.
+    Ok(own?.is_some_and(|own| other == Ok(Some(own))))
+}
+
+/// Waits for a read from a folder of the starting container. Without its result, the container must not start.
+async fn read_disk<T>(folder: &Path, read: impl Future<Output = T>) -> Result<T, EngineError> {
+    timeout(DISK_TIMEOUT, read).await.map_err(|_| {
+        let (folder, seconds) = (folder.display(), DISK_TIMEOUT.as_secs());
+        unverified(format!("`{folder}` did not respond within {seconds} s; check its disk"))
+    })
+}
+
+fn unverified(detail: String) -> EngineError {
+    let action = "check that no PostgreSQL server uses the data".to_owned();
+    EngineError::Refused { action, status: 503, detail }
 }
 
 /// Returns the device and inode of the nearest existing ancestor, and the path below it.
@@ -94,7 +110,7 @@ pub(super) async fn find_data_dir(
     folder: &Path,
     target: &str,
     pgdata: Option<&str>,
-) -> Option<PathBuf> {
+) -> Result<Option<PathBuf>, EngineError> {
     let search = async {
         let mut queue = VecDeque::from([(folder.to_owned(), PathBuf::from(target), 0)]);
         let mut n_entries = 0;
@@ -118,7 +134,7 @@ pub(super) async fn find_data_dir(
         }
         None
     };
-    timeout(DISK_TIMEOUT, search).await.ok().flatten()
+    read_disk(folder, search).await
 }
 
 /// Returns true if the last server saw a data directory at `target`. Backup tools and file browsers see it elsewhere.
@@ -163,15 +179,21 @@ mod tests {
         assert_eq!(data_dir("docker-entrypoint.sh --appendonly yes", None), None);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn unresponsive_disk_is_an_error() {
+        let error = read_disk(Path::new("/pg"), std::future::pending::<()>()).await.unwrap_err();
+        assert!(error.sentence().contains("`/pg` did not respond within 30 s"), "{error}");
+    }
+
     #[tokio::test]
     async fn folders_are_compared_through_links_before_they_exist() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
         fs::create_dir(path("real")).await.unwrap();
         fs::symlink("real", path("link")).await.unwrap();
-        assert!(is_same_folder(&path("real"), &path("link")).await);
-        assert!(is_same_folder(&path("real/new"), &path("link/new")).await);
-        assert!(!is_same_folder(&path("real/new"), &path("link/other")).await);
+        assert!(is_same_folder(&path("real"), &path("link")).await.unwrap());
+        assert!(is_same_folder(&path("real/new"), &path("link/new")).await.unwrap());
+        assert!(!is_same_folder(&path("real/new"), &path("link/other")).await.unwrap());
     }
 
     #[tokio::test]
@@ -181,8 +203,11 @@ mod tests {
         fs::create_dir_all(data.join("global")).await.unwrap();
         fs::write(data.join("global/pg_control"), "").await.unwrap();
         fs::write(data.join("postmaster.opts"), "postgres \"-D\" \"/db/15/main\"\n").await.unwrap();
-        assert_eq!(find_data_dir(root.path(), "/db", None).await, Some(data.clone()));
-        assert_eq!(find_data_dir(root.path(), "/backup", None).await, None);
-        assert_eq!(find_data_dir(root.path(), "/pg", Some("/pg/15/main")).await, Some(data));
+        assert_eq!(find_data_dir(root.path(), "/db", None).await.unwrap(), Some(data.clone()));
+        assert_eq!(find_data_dir(root.path(), "/backup", None).await.unwrap(), None);
+        assert_eq!(
+            find_data_dir(root.path(), "/pg", Some("/pg/15/main")).await.unwrap(),
+            Some(data)
+        );
     }
 }
