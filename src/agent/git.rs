@@ -129,7 +129,8 @@ impl GitDeploys for Agent {
         let by = principal.name();
         let approve = |followed: &TrackedApp, number| {
             let commit = steps::approvable(followed, &request.commit)?;
-            let approval = Some(Approval { number, commit, by });
+            let confirms_data = steps::unconfirmed(followed) == Some(&commit);
+            let approval = Some(Approval { number, commit, by, confirms_data });
             Ok(Requests { approval, ..followed.requests.clone() })
         };
         self.request_git(principal, app, what, approve).await

@@ -101,6 +101,9 @@ pub struct Approval {
     pub commit: String,
     /// `None` for a user of a host's socket.
     pub by: Option<String>,
+    /// Whether it answers [`Failure::needs_approval`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirms_data: bool,
 }
 
 /// Results of the polling host. Contains nothing that changes while the branch and the app stay the same.
@@ -204,6 +207,9 @@ pub struct Failure {
     pub commit: String,
     /// The error with its hint.
     pub reason: String,
+    /// Whether it only failed because it would hide or endanger data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_approval: bool,
 }
 
 /// An app that follows a branch.

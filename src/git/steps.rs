@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::records::TrackedApp;
+use crate::records::{Failure, TrackedApp};
 use crate::settings;
 use muster_api::{ApiError, ErrorKind, short_commit};
 use muster_logic::core::Core;
 use muster_logic::membership::coordinator::weight;
-use muster_model::{HostId, Liveness, RevisionId};
+use muster_model::{AppName, HostId, Liveness, RevisionId};
 
 /// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
 /// older version never try, so the others cannot wait for them.
@@ -93,6 +93,30 @@ fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
     has_failed && !may_retry && !followed.has_request()
 }
 
+/// Returns the record of a commit that has failed. A checkout reports a conflict if `up` would ask about data.
+pub fn failure(app: &AppName, commit: &str, mut error: ApiError, old: Option<String>) -> Failure {
+    let needs_approval = error.kind == ErrorKind::Conflict;
+    if needs_approval {
+        let command = format!("muster deploy approve {app} {}", short_commit(commit));
+        error = error.hint(format!("if you intend this, run `{command}`, which deletes no data"));
+    }
+    Failure { commit: commit.to_owned(), reason: reason(&error, old), needs_approval }
+}
+
+/// Returns the commit that has failed until somebody confirms its changes to data.
+pub fn unconfirmed(followed: &TrackedApp) -> Option<&String> {
+    followed.status.failure.as_ref().filter(|it| it.needs_approval).map(|it| &it.commit)
+}
+
+/// Returns true if these changes were just confirmed. That holds for one attempt, because the app may change afterwards.
+pub fn confirms_data(followed: &TrackedApp, commit: &str) -> bool {
+    followed.requests.approval.as_ref().is_some_and(|approval| {
+        approval.confirms_data
+            && approval.commit == commit
+            && approval.number > followed.status.handled
+    })
+}
+
 /// Returns the text to store for an error. Keeps the old text if only numbers such as durations differ.
 pub fn reason(error: &ApiError, old: Option<String>) -> String {
     let message = error.message.chars().take(REASON_MAX);
@@ -108,7 +132,7 @@ pub fn backoff(every: Duration, n_failures: u32) -> Duration {
     every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
 }
 
-/// Returns the full id of the pending commit.
+/// Returns the full id of the pending or [unconfirmed] commit.
 ///
 /// # Errors
 ///
@@ -119,12 +143,13 @@ pub fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiErro
         return Err(ApiError::user(format!("invalid commit id `{commit}`"))
             .hint(format!("use at least its first {DIGITS_MIN} hexadecimal digits")));
     }
-    let message = match &followed.status.pending {
-        Some(pending) if pending.commit.starts_with(&commit.to_ascii_lowercase()) => {
-            return Ok(pending.commit.clone());
+    let pending = followed.status.pending.as_ref().map(|pending| &pending.commit);
+    let message = match pending.or_else(|| unconfirmed(followed)) {
+        Some(pending) if pending.starts_with(&commit.to_ascii_lowercase()) => {
+            return Ok(pending.clone());
         }
         Some(pending) => {
-            let pending = short_commit(&pending.commit);
+            let pending = short_commit(pending);
             format!("commit {pending} of app `{app}` is waiting for approval, not {commit}")
         }
         None => format!("no commit of app `{app}` is waiting for approval"),
@@ -161,7 +186,7 @@ pub fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{Approval, Deployed, Failure, Pending, Requests, Source, Status};
+    use crate::records::{Approval, Deployed, Pending, Requests, Source, Status};
     use muster_api::GitPlan;
 
     const OLD: &str = "aaaaaaaaaa";
@@ -196,7 +221,7 @@ mod tests {
     }
 
     fn approval(number: u64, commit: &str) -> Option<Approval> {
-        Some(Approval { number, commit: commit.to_owned(), by: None })
+        Some(Approval { number, commit: commit.to_owned(), by: None, confirms_data: false })
     }
 
     fn pending(commit: &str) -> Option<Pending> {
@@ -236,7 +261,7 @@ mod tests {
     #[test]
     fn failed_commit_is_retried_with_backoff() {
         let mut app = tracked_app(false);
-        app.status.failure = Some(Failure { commit: NEW.to_owned(), reason: String::new() });
+        app.status.failure = Some(failure(&app.app, NEW, ApiError::user("no image"), None));
         assert_eq!(to_apply(&app, NEW, false), None);
         assert_eq!(to_apply(&app, NEW, true).as_deref(), Some(NEW));
         let pauses = [1, 2, 3, 7, 99].map(|n| backoff(Duration::from_secs(60), n).as_secs());
@@ -253,6 +278,22 @@ mod tests {
         app.requests.approval = approval(7, NEW);
         assert_eq!(to_apply(&app, "cccccccccc", false).as_deref(), Some(NEW));
         assert!(awaits_approval(&app, "cccccccccc") && !awaits_approval(&app, NEW));
+    }
+
+    #[test]
+    fn data_is_confirmed_for_one_attempt_at_one_commit() {
+        let mut app = tracked_app(false);
+        for (kind, is_approvable) in [(ErrorKind::User, false), (ErrorKind::Conflict, true)] {
+            let error = ApiError { kind, ..ApiError::user("it failed") };
+            app.status.failure = Some(failure(&app.app, NEW, error, None));
+            assert_eq!(approvable(&app, NEW).is_ok(), is_approvable);
+        }
+        app.requests.approval = approval(6, NEW);
+        assert!(!confirms_data(&app, NEW));
+        app.requests.approval.as_mut().unwrap().confirms_data = true;
+        assert!(confirms_data(&app, NEW) && !confirms_data(&app, OLD));
+        app.status.handled = 6;
+        assert!(!confirms_data(&app, NEW));
     }
 
     #[test]

@@ -6,7 +6,8 @@ use crate::version::{Version, step};
 use muster_api::{Advice, Refusal};
 use muster_logic::state::State;
 use muster_model::{
-    ContainerSpec, Deployment, Intent, MountSource, Revision, ServiceName, clean_path, relative_to,
+    Condition, ContainerSpec, Deployment, Intent, MountSource, Revision, ServiceName, clean_path,
+    relative_to,
 };
 
 /// A database server.
@@ -115,10 +116,12 @@ pub fn refusals(state: &State, revision: &Revision) -> Vec<Refusal> {
     let running = state.apps().filter_map(|app| state.winner(app));
     let (own, others): (Vec<_>, Vec<_>) =
         running.filter(|it| it.intent == Intent::Run).partition(|it| it.app == revision.app);
-    let kept: Vec<_> = own.into_iter().flat_map(|it| data_dirs(it)).map(|it| it.data).collect();
-    let added = data_dirs(revision).filter(|dir| !kept.contains(&dir.data));
+    let kept: Vec<_> =
+        own.into_iter().flat_map(|it| data_dirs(it, Database::of)).map(|it| it.data).collect();
+    let added = data_dirs(revision, Database::of).filter(|dir| !kept.contains(&dir.data));
     let refusals = added.filter_map(|dir| {
-        let mut theirs = others.iter().flat_map(|it| data_dirs(it).map(|dir| (&it.app, dir)));
+        let mut theirs =
+            others.iter().flat_map(|it| data_dirs(it, Database::of).map(|dir| (&it.app, dir)));
         let (app, other) = theirs.find(|(_, other)| dir.conflicts_with(other))?;
         let message = format!(
             "`{}` would be a second database server on `{}`, which `{app}/{}` is using",
@@ -128,6 +131,41 @@ pub fn refusals(state: &State, revision: &Revision) -> Vec<Refusal> {
         Some(Refusal { message, hint: Some(hint), image: None })
     });
     refusals.collect()
+}
+
+/// Describes each pair of services that would begin to share a writable PostgreSQL data directory. Whether both start a
+/// server may be up to a script, so only the user can tell.
+pub fn newly_shared(old: Option<&Revision>, new: &Revision) -> Vec<String> {
+    let known = old.map(shared_dirs).unwrap_or_default();
+    let added = shared_dirs(new).into_iter().filter(|pair| !known.contains(pair));
+    let describe = |(first, second, data)| {
+        format!(
+            "`{first}` and `{second}` could both write to the PostgreSQL files in `{data}`, which two servers would \
+             corrupt; mount them with `:ro` in one of the services"
+        )
+    };
+    added.map(describe).collect()
+}
+
+fn shared_dirs(revision: &Revision) -> Vec<(&ServiceName, &ServiceName, String)> {
+    // Any image may contain a server, except for the two that commonly run `chown` or `tar`.
+    let assume_postgres = |image: &ImageName| {
+        let is_toolbox = matches!(image.repository.rsplit('/').next(), Some("busybox" | "alpine"));
+        (!is_toolbox).then_some(Database::Postgres)
+    };
+    let awaits = |ours: &DataDir<'_>, theirs: &DataDir<'_>| {
+        let dependency = ours.deployment.depends_on.get(theirs.service);
+        dependency.is_some_and(|it| it.condition == Condition::CompletedSuccessfully)
+    };
+    let (dirs, mut shared) = (Vec::from_iter(data_dirs(revision, assume_postgres)), Vec::new());
+    for first in &dirs {
+        for second in dirs.iter().filter(|it| first.service < it.service) {
+            if first.conflicts_with(second) && !awaits(first, second) && !awaits(second, first) {
+                shared.push((first.service, second.service, first.data.clone()));
+            }
+        }
+    }
+    shared
 }
 
 /// The data directory of a database server.
@@ -146,10 +184,13 @@ impl DataDir<'_> {
     }
 }
 
-fn data_dirs(revision: &Revision) -> impl Iterator<Item = DataDir<'_>> {
+fn data_dirs(
+    revision: &Revision,
+    classify: fn(&ImageName) -> Option<Database>,
+) -> impl Iterator<Item = DataDir<'_>> {
     revision.deployments.iter().flat_map(move |(service, deployment)| {
         let container = &deployment.container;
-        let database = Database::of(&ImageName::of(container));
+        let database = classify(&ImageName::of(container));
         let folders = database.map(|it| it.data_paths(container)).unwrap_or_default();
         let found =
             folders.into_iter().filter_map(move |it| resolve_mount(it, container, revision));

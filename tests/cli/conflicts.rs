@@ -56,6 +56,29 @@ fn second_database_server_cannot_use_the_same_files() {
 }
 
 #[test]
+fn up_asks_once_before_two_services_share_a_data_directory() {
+    isolated(|| {
+        let (host, mount) = (host_with_postgres(), "data:/var/lib/postgresql/data");
+        let write = |mode: &str| {
+            let backup = format!(
+                "  backup:\n    image: postgres:15\n    entrypoint: /backup.sh\n    volumes: ['{mount}:{mode}']\n\
+                 volumes: {{data: }}\n"
+            );
+            host.sandbox.write("db.yaml", &postgres_file(mount, &backup));
+        };
+        let (up, question) = ("-p one -f db.yaml up -d", "`backup` and `db` could both write");
+        write("rw");
+        host.refuses(up, question);
+        write("ro");
+        host.succeeds(up);
+        write("rw");
+        host.refuses(&format!("{up} backup"), question);
+        host.succeeds(&format!("{up} --yes"));
+        host.succeeds(up);
+    });
+}
+
+#[test]
 fn up_confirms_a_changed_volume_target_or_driver_options() {
     isolated(|| {
         let host = host_with_postgres();

@@ -297,7 +297,7 @@ fn laptop_deploys_beside_an_app_from_git_with_the_same_folder() {
 }
 
 #[test]
-fn commit_that_switches_a_folder_to_other_data_fails() {
+fn commit_that_switches_a_folder_to_other_data_needs_approval() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let mounting = |folder| web("nginx:1.27", &format!("volumes: ['{folder}:/data']"));
@@ -306,13 +306,16 @@ fn commit_that_switches_a_folder_to_other_data_fails() {
         repository.commit("compose.yaml", &mounting("./storage"));
         host.refuses("deploy sync shop", "in the cluster's `./data`, but would get");
         assert_eq!(status(&host).running_commit, Some(first));
+        let unmounted = repository.commit("compose.yaml", &version(1));
+        host.refuses("deploy sync shop", "but would start without it");
         host.succeeds("down -p shop");
-        host.refuses("deploy sync shop", "first deploy a commit without it");
-        for file in [version(1), mounting("./storage")] {
-            let commit = repository.commit("compose.yaml", &file);
-            host.succeeds("deploy sync shop");
-            assert_eq!(status(&host).running_commit, Some(commit));
-        }
+        let commit = repository.commit("compose.yaml", &mounting("./storage"));
+        let approve = format!("deploy approve shop {}", &commit[..7]);
+        host.refuses("deploy sync shop", &approve);
+        host.refuses("deploy approve shop --yes", &approve);
+        host.refuses(&format!("deploy approve shop {unmounted}"), "is waiting for approval, not");
+        host.succeeds(&approve);
+        assert_eq!(status(&host).running_commit, Some(commit));
         let other = Repository::new();
         other.commit("compose.yaml", &mounting("./storage").replace("web", "wiki"));
         host.refuses(&format!("deploy git {}", other.path()), "`--yes`");

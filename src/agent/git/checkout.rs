@@ -44,8 +44,12 @@ pub(super) enum Job {
     /// Only load it.
     Inspect,
     Plan,
-    /// With the command for the history.
-    Apply(String),
+    Apply {
+        /// The command for the history.
+        command: String,
+        /// Like `up --yes`.
+        confirms_data: bool,
+    },
 }
 
 /// One commit in a temporary folder. It is downloaded when it is first needed.
@@ -121,34 +125,37 @@ impl<'a> Checkout<'a> {
         self.subject().await?;
         let root = self.folder.join(self.inner_root());
         let (app, project) = (selected.app.clone(), selected.project.clone());
+        let yes = matches!(job, Job::Apply { confirms_data: true, .. });
         let (inspect, command) = match job {
             Job::Inspect => (true, None),
             Job::Plan => (false, None),
-            Job::Apply(command) => (false, Some(command)),
+            Job::Apply { command, .. } => (false, Some(command)),
         };
         let (confined, name) = (self.settings.confined, app.clone());
         let keys = move |core: &Core| age_keys(core.state(), confined, name.as_ref());
         let age_keys = self.agent.cluster()?.core.query(keys).await?;
         let job = CheckoutJob { root, jail: None, project, app, command, inspect, age_keys };
         if !self.settings.confined {
-            return self.run_program(&job, &self.agent.config.socket).await;
+            return self.run_program(&job, yes, &self.agent.config.socket).await;
         }
         let (top, jail) = (Path::new("/"), Some(self.folder.clone()));
         let job = CheckoutJob { root: top.join(self.inner_root()), jail, ..job };
         let (inside, outside) = (top.join(JAIL_SOCKET), self.folder.join(JAIL_SOCKET));
-        let run = self.run_program(&job, &inside);
+        let run = self.run_program(&job, yes, &inside);
         confined::with_socket(self.agent, &outside, job.app.as_ref(), run).await
     }
 
     async fn run_program(
         &self,
         job: &CheckoutJob,
+        yes: bool,
         socket: &Path,
     ) -> Result<CheckoutResult, ApiError> {
         let input = serde_json::to_string(job)
             .map_err(|error| ApiError::user(format!("cannot use the data folder: {error}")))?;
         let mut command = with_clean_environment(&self.agent.git.program);
         command.arg0("muster").arg("--socket").arg(socket).args(["deploy", "checkout"]);
+        command.args(yes.then_some("--yes"));
         if job.jail.is_some() {
             command.env_clear().env("HOME", "/nonexistent").env("TMPDIR", "/");
         }

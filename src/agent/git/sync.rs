@@ -9,7 +9,7 @@ use super::monorepo::{self, JOBS_MAX};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, short_commit};
-use muster_git::records::{self, Deployed, Failure, Listing, Part, Pending, Status, TrackedApp};
+use muster_git::records::{self, Deployed, Listing, Part, Pending, Status, TrackedApp};
 use muster_git::repository::Repository;
 use muster_git::{steps, view};
 use muster_logic::core::Core;
@@ -198,7 +198,9 @@ impl<'a> SyncRound<'a> {
 
     async fn apply(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
         let (TrackedApp { app, source, requests, .. }, commit) = (&self.tracked, checkout.commit);
-        let job = Job::Apply(format!("deploy git {}", short_commit(commit)));
+        let command = format!("deploy git {}", short_commit(commit));
+        let job =
+            Job::Apply { command, confirms_data: steps::confirms_data(&self.tracked, commit) };
         let (done, subject) =
             (checkout.run(&source.settings, job).await?, checkout.subject().await?);
         let submitted =
@@ -239,8 +241,7 @@ impl<'a> SyncRound<'a> {
         let old = failure.take_if(|failure| failure.commit == commit).map(|old| old.reason);
         if let Err(error) = result {
             tracing::warn!(app = %self.tracked.app, commit, %error, "cannot deploy a commit");
-            *failure =
-                Some(Failure { commit: commit.to_owned(), reason: steps::reason(&error, old) });
+            *failure = Some(steps::failure(&self.tracked.app, commit, error, old));
             self.has_failed = true;
         }
     }

@@ -68,7 +68,11 @@ enum DeployCommand {
     /// Plan or apply a checkout for an agent
     #[command(hide = true)]
     #[cfg(target_os = "linux")]
-    Checkout,
+    Checkout {
+        /// Apply changes to data that `up` would ask about
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context) -> CliResult {
@@ -107,7 +111,7 @@ pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context
             outcome
         }
         #[cfg(target_os = "linux")]
-        DeployCommand::Checkout => checkout::run(context).await,
+        DeployCommand::Checkout { yes } => checkout::run(yes, context).await,
     }
 }
 
@@ -121,6 +125,14 @@ async fn confirm_commit(
     context.set_interrupt_hint("nothing was changed");
     let view = context.client().git_source(app).await?;
     let Some((pending, plan)) = view.pending_commit.zip(view.pending_plan) else {
+        // The agent knows whether a failed commit only lacks an approval.
+        if let Some(commit) = named {
+            context.set_interrupt_hint(wait::status_hint(app));
+            return Ok(commit);
+        }
+        if let Some(error) = view.error.filter(|_| view.blocked) {
+            return Err(wait::failure(&error));
+        }
         return Err(CliError::user(format!("no commit of app `{app}` is waiting for approval"))
             .hint(format!("check with `muster deploy status {app}`")));
     };

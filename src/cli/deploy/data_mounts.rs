@@ -38,7 +38,7 @@ impl<'a> DataMounts<'a> {
     }
 
     /// Detects that a writable mount would have other data in `next`, or none.
-    pub(super) fn change(&self, mount: &Mount, next: &Self, may_unmount: bool) -> Option<Change> {
+    pub(super) fn change(&self, mount: &Mount, next: &Self) -> Option<Change> {
         let target = &mount.target;
         let Location { data, path } = self.locate(target)?;
         let has_it = |mounts: &Self, at: &str| mounts.locate(at).is_some_and(|it| it.path == path);
@@ -48,14 +48,12 @@ impl<'a> DataMounts<'a> {
             return None;
         }
         let mut targets = next.container.mounts.iter().map(|mount| &mount.target);
-        let is_unmounted = targets.clone().all(|at| at != target);
         let moved = targets.find(|at| has_it(next, at) && !has_it(self, at));
         let has = format!("has its data for `{target}` in `{path}`");
         let description = match (moved, next.locate(target)) {
             (Some(at), _) => {
                 format!("has its data at `{target}`, but would get it at `{at}` instead")
             }
-            (None, _) if is_unmounted && may_unmount => return None,
             (None, Some(other)) if is_file(&other.path) => return None,
             (None, Some(other)) => format!("{has}, but would get `{}`", other.path),
             (None, None) => format!("{has}, but would start without it"),
@@ -85,7 +83,7 @@ impl<'a> DataMounts<'a> {
     }
 
     /// Returns the mounts that `next` adds. Each may replace an anonymous volume at the same target.
-    pub(super) fn first_mounts(&self, next: &Self) -> impl Iterator<Item = &'a Mount> {
+    pub(super) fn added_mounts(&self, next: &Self) -> impl Iterator<Item = &'a Mount> {
         let is_explicit = |mount: &&Mount| mount.source != MountSource::Anonymous;
         next.container.mounts.iter().filter(is_explicit).filter(move |mount| {
             self.container.mounts.iter().filter(is_explicit).all(|it| it.target != mount.target)

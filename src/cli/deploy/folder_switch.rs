@@ -10,11 +10,13 @@ use super::folder_owner::{self, Project};
 use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
+use muster_api::SilentHost;
 use muster_api::client::Client;
 use muster_model::{
-    ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId, Revision, ServiceName,
-    VolumeSpec, clean_path, is_path_name, is_within, split_reference,
+    AppName, ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId, Revision,
+    ServiceName, VolumeSpec, clean_path, is_path_name, is_within, split_reference,
 };
+use muster_updates::databases;
 use muster_views::engine_requests::anonymous_names;
 
 /// A mount whose data changes.
@@ -36,26 +38,22 @@ pub(super) async fn confirm(
     context: &Context,
 ) -> Result<(), CliError> {
     let messages = describe(wanted, &context.client()).await?;
-    let is_git = wanted.source.is_none();
-    if messages.is_empty() || yes || !is_git && terminal::can_prompt() {
+    if messages.is_empty() || yes || terminal::can_prompt() {
         messages.iter().for_each(|message| context.printer.warn(message));
         return terminal::confirm(messages.is_empty() || yes, &context.printer).await;
     }
     let complaint = |message| ErrorMessage { message, hint: None };
     let complaints = messages.into_iter().map(complaint).collect();
-    Err(CliError { kind: Kind::User, complaints, excerpt: None }.hint(if is_git {
-        "keep the mount as it was; to switch, first deploy a commit without it, which deletes no data"
-    } else {
-        "if you intend this, run `muster up --yes`, which deletes no data"
-    }))
+    Err(CliError { kind: Kind::User, complaints, excerpt: None }
+        .hint("if you intend this, run `muster up --yes`, which deletes no data"))
 }
 
-/// Returns a message for each mount that would switch to different data.
+/// Returns a message for each mount that would switch to different data, or endanger a database.
 ///
 /// # Errors
 ///
 /// If the agent does not respond.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     wanted: &DesiredApp,
     client: &Client,
 ) -> Result<Vec<String>, CliError> {
@@ -68,8 +66,11 @@ pub(super) async fn describe(
             is_partial: !wanted.selected.is_empty(),
         });
     let Some(current) = if_found(client.revision(&new.app).await)? else {
-        let Some(project) = &project else { return Ok(Vec::new()) };
-        return Ok(Vec::from_iter(folder_owner::rename_warning(project, client).await?));
+        let mut messages = shared_databases(None, wanted);
+        if let Some(project) = &project {
+            messages.extend(folder_owner::rename_warning(project, client).await?);
+        }
+        return Ok(messages);
     };
     let current: &Revision = &current;
     let previous = match current.intent {
@@ -82,12 +83,13 @@ pub(super) async fn describe(
         found.extend(switches(old, wanted));
         found.extend(changed_driver_options(old, new));
     }
-    let mut anonymous = replaced_anonymous_volumes(current, wanted);
+    let anonymous = replaced_anonymous_volumes(current, wanted);
     // `down -v` lists the folders that it keeps. Listing volumes is slow on hosts with much data.
     let has_kept = current.intent == Intent::Remove
         || current.volumes.keys().any(|name| current.folder_of_volume(name).is_some());
     if last_run.is_none() && has_kept
-        || found.iter().chain(&anonymous).any(|switch| switch.volume.is_some())
+        || !anonymous.is_empty()
+        || found.iter().any(|switch| switch.volume.is_some())
     {
         let all = client.volumes().await?;
         let views = || all.hosts.iter().flat_map(|host| &host.volumes);
@@ -103,15 +105,58 @@ pub(super) async fn describe(
             found = switches_from_kept(&kept.chain(listed).collect(), wanted);
         }
         found.retain(|switch| switch.volume.as_ref().is_none_or(may_exist));
-        anonymous
-            .retain(|switch| present().any(|it| switch.volume.as_ref() == Some(&it.volume.name)));
-        found.append(&mut anonymous);
+        for AnonymousVolume { service, target, names } in anonymous {
+            let has = if let Some(name) =
+                names.iter().find(|name| present().any(|it| it.volume.name == **name))
+            {
+                format!("has its data for `{target}` in the anonymous volume `{name}`")
+            } else if let Some(host) = silent_host(&new.app, service, &all.silent, client).await? {
+                format!(
+                    "may have data for `{target}` in an anonymous volume on the unreachable host `{host}`"
+                )
+            } else {
+                continue;
+            };
+            let message = format!("`{service}` {has}, which the new mount would replace");
+            found.push(Switch { message, volume: None });
+        }
     }
     let mut messages: Vec<String> = found.into_iter().map(|switch| switch.message).collect();
     if let Some(project) = &project {
         messages.extend(folder_owner::takeover_warning(project, last_run, client).await?);
     }
+    messages.extend(shared_databases(last_run, wanted));
     Ok(messages)
+}
+
+/// Returns a host of a service that did not list its volumes.
+async fn silent_host(
+    app: &AppName,
+    service: &ServiceName,
+    silent: &[SilentHost],
+    client: &Client,
+) -> Result<Option<String>, CliError> {
+    if silent.is_empty() {
+        return Ok(None);
+    }
+    let replicas = client.app(app).await?.replicas.into_iter();
+    let mut hosts = replicas.filter(|it| it.replica.service == *service).map(|it| it.host);
+    Ok(hosts.find(|host| silent.iter().any(|it| it.host == *host)))
+}
+
+/// Runs [`databases::newly_shared`] on all services that the app would have.
+fn shared_databases(old: Option<&Revision>, wanted: &DesiredApp) -> Vec<String> {
+    let file = &wanted.translation.revision;
+    // The host keeps a run from starting a second server.
+    if file.origin.command == "run" {
+        return Vec::new();
+    }
+    let Some(mut merged) = old.filter(|_| !wanted.selected.is_empty()).cloned() else {
+        return databases::newly_shared(old, file);
+    };
+    merged.deployments.extend(file.deployments.clone());
+    merged.volumes.extend(file.volumes.clone());
+    databases::newly_shared(old, &merged)
 }
 
 /// Like [`switches`], for an app whose history is gone. `kept` maps volume names to their folders.
@@ -148,8 +193,6 @@ fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
         let own = old.deployments.get(service).map(|it| &it.container);
         let Some(before) = own.or_else(|| predecessor(container, old, wanted)) else { continue };
         let (was, now) = (DataMounts::of(before, old), DataMounts::of(container, new));
-        // Git has no `--yes`: there, a commit without the mount confirms a switch.
-        let may_unmount = wanted.source.is_none();
         let switch = |change: Change| Switch {
             message: format!("`{service}` {}", change.description),
             // `volume ls` omits paths outside the project, so assume that every path holds data.
@@ -158,29 +201,34 @@ fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
         for mount in &before.mounts {
             let next = ProjectPath::at(&mount.target, container, new, &wanted.folder);
             let in_project = next.and_then(|next| project_switch(service, mount, old, &next));
-            found.extend(in_project.or_else(|| was.change(mount, &now, may_unmount).map(switch)));
+            found.extend(in_project.or_else(|| was.change(mount, &now).map(switch)));
         }
         found.extend(was.pgdata_change(&now).map(switch));
     }
     found
 }
 
+/// An anonymous volume that a service may have.
+struct AnonymousVolume<'a> {
+    service: &'a ServiceName,
+    target: &'a String,
+    /// The names that it could have in Docker.
+    names: Vec<String>,
+}
+
 /// Returns the anonymous volumes that new mounts would replace. Only the hosts know which of them exist.
-fn replaced_anonymous_volumes(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
+fn replaced_anonymous_volumes<'a>(
+    old: &'a Revision,
+    wanted: &'a DesiredApp,
+) -> Vec<AnonymousVolume<'a>> {
     let (new, mut found) = (&wanted.translation.revision, Vec::new());
-    // A deployment from Git could not confirm them.
-    for (service, deployment) in new.deployments.iter().filter(|_| wanted.source.is_some()) {
+    for (service, deployment) in &new.deployments {
         let Some(before) = old.deployments.get(service) else { continue };
         let was = DataMounts::of(&before.container, old);
         let replica = ReplicaId { app: new.app.clone(), service: service.clone(), index: 1 };
-        for Mount { target, .. } in was.first_mounts(&DataMounts::of(&deployment.container, new)) {
-            for name in anonymous_names(&replica, &[], [target]) {
-                let message = format!(
-                    "`{service}` has its data for `{target}` in the anonymous volume `{name}`, which the new mount \
-                     would replace"
-                );
-                found.push(Switch { message, volume: Some(name) });
-            }
+        for Mount { target, .. } in was.added_mounts(&DataMounts::of(&deployment.container, new)) {
+            let names = Vec::from_iter(anonymous_names(&replica, &[], [target]));
+            found.push(AnonymousVolume { service, target, names });
         }
     }
     found

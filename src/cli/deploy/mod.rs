@@ -10,7 +10,7 @@ pub(crate) mod exits;
 pub(crate) mod failure_logs;
 pub(crate) mod failures;
 pub(crate) mod folder_owner;
-mod folder_switch;
+pub(crate) mod folder_switch;
 pub(crate) mod folders;
 pub(crate) mod follow;
 pub(crate) mod foreground;

@@ -8,13 +8,13 @@ use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
 use crate::commands::up;
 use crate::deploy::desired::{DesiredApp, Selection};
-use crate::deploy::{load, submit};
+use crate::deploy::{folder_switch, load, submit};
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer;
 use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
-use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
+use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, ErrorKind, GitPlan, GitProject};
 use muster_compose::has_project;
 use muster_model::{
     AppName, HostId, MountSource, Origin, Revision, SealedRevision, SharedNetworks, WallSeconds,
@@ -27,17 +27,30 @@ const LISTED_MAX: usize = 50;
 /// Maximum length of an error in characters.
 const ERROR_MAX: usize = 8000;
 
-pub(super) async fn run(context: &Context) -> CliResult {
+pub(super) async fn run(yes: bool, context: &Context) -> CliResult {
     // An agent that restarts deletes the checkout, and a build must not continue with part of it. This only fails for
     // an invalid signal.
     let _ = set_parent_process_death_signal(Some(Signal::KILL));
     let job = serde_json::from_reader(std::io::stdin())
         .map_err(|error| CliError::user(format!("only agents can use this command: {error}")))?;
-    let result = execute(job, context).await.map_err(flatten_error);
+    let result = execute(job, yes, context).await.map_err(|Failure(error)| error);
     context.printer.json_line(&result).map(|()| Outcome::Done)
 }
 
-async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, CliError> {
+/// The error for the agent. [`ErrorKind::Conflict`] means that the commit needs an approval.
+struct Failure(ApiError);
+
+impl From<CliError> for Failure {
+    fn from(error: CliError) -> Self {
+        Self(flatten_error(error))
+    }
+}
+
+async fn execute(
+    job: CheckoutJob,
+    yes: bool,
+    context: &Context,
+) -> Result<CheckoutResult, Failure> {
     if let Some(jail) = &job.jail {
         enter_jail(jail)?;
         if job.app.is_none() {
@@ -82,6 +95,15 @@ async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, 
         submitted: None,
     };
     let Some(command) = job.command else { return Ok(planned) };
+    let risks = folder_switch::describe(&wanted, &client).await?;
+    if !risks.is_empty() && !yes {
+        return Err(Failure(ApiError {
+            kind: ErrorKind::Conflict,
+            message: risks.join("\n"),
+            hint: None,
+        }));
+    }
+    wanted.is_data_confirmed = true;
     // Without progress, the error of a failed build contains its last lines.
     let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
     Ok(CheckoutResult { submitted: Some(applied.submitted), ..planned })
