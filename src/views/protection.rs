@@ -29,7 +29,7 @@ pub struct Measurement {
     pub size: Option<u64>,
     /// Whether measuring timed out.
     pub partial: bool,
-    /// Why the host cannot send it, or receive it if it is elsewhere, such as `is a mount point`.
+    /// Why the host cannot send it, or receive it if it is elsewhere, such as `already exists`.
     pub obstacle: Option<String>,
     /// Mount point of the file system for a copy.
     pub mount: String,

@@ -5,6 +5,7 @@ mod data;
 mod outage;
 mod regressions;
 mod replicas;
+mod spread;
 #[cfg(test)]
 mod tests;
 
@@ -73,15 +74,20 @@ pub fn findings(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Finding> {
 
 fn predict(view: &ClusterView<'_>, host: &HostId, now: WallSeconds) -> Prediction {
     let plans = plans_without(view, host);
-    let mut impacts = addresses::of_cluster(view, host);
+    let (mut impacts, mut spread) = (addresses::of_cluster(view, host), Vec::new());
     for (app, before) in &view.plans {
         let Some(revision) = last_run(view, app) else { continue };
         let outage =
             Outage { view, host, revision, before, after: plans.get(*app).unwrap_or(before), now };
+        let app_spread = spread::impact(&outage);
+        spread.extend(
+            app_spread.as_ref().map(|_| format!("app `{app}` is spread over several hosts")),
+        );
         let replicas = replicas::impacts(&outage);
         let own = addresses::of_app(&outage, &replicas)
             .into_iter()
             .chain(data::impacts(&outage))
+            .chain(app_spread)
             .chain(replicas.into_values());
         impacts.extend(own.map(|impact| Impact { app: Some((*app).clone()), ..impact }));
     }
@@ -89,7 +95,8 @@ fn predict(view: &ClusterView<'_>, host: &HostId, now: WallSeconds) -> Predictio
     impacts.sort_by(|a, b| (a.kind, &a.subject, a.severe).cmp(&(b.kind, &b.subject, b.severe)));
     impacts.dedup_by(|a, b| (a.kind, &a.subject) == (b.kind, &b.subject));
     impacts.sort_by_key(|impact| !impact.severe);
-    Prediction { host: view.host_name(host), summary: summary(&impacts), impacts }
+    let summary = [vec![summary(&impacts)], spread].concat().join("; ");
+    Prediction { host: view.host_name(host), summary, impacts }
 }
 
 fn summary(impacts: &[Impact]) -> String {

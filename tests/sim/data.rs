@@ -70,6 +70,14 @@ pub(crate) enum Shared {
     Volume,
     /// Each app also has its own volume, and `volume protect` covers all three.
     Folder,
+    /// The same, but another service of `Shop` mounts the folder, so that its data is only one set if it is merged.
+    FolderOfOtherService,
+}
+
+impl Shared {
+    fn is_folder(self) -> bool {
+        self != Self::Volume
+    }
 }
 
 impl Setup {
@@ -84,7 +92,7 @@ impl Setup {
     fn data(self) -> &'static [&'static str] {
         match self.shared {
             Shared::Volume => &[VOLUME],
-            Shared::Folder => &[FOLDER, VOLUME, BLOG_VOLUME],
+            Shared::Folder | Shared::FolderOfOtherService => &[FOLDER, VOLUME, BLOG_VOLUME],
         }
     }
 }
@@ -180,7 +188,7 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
     let step = |_| {
         let mut below = |n: usize| rng.below(n as u64) as usize;
         let (at, host, number) = (below(setup.n_hosts()), below(setup.n_hosts()), below(3) as u32);
-        let blog_share = if setup.shared == Shared::Folder { 2 } else { 4 };
+        let blog_share = if setup.shared.is_folder() { 2 } else { 4 };
         let app = if below(blog_share) == 0 { App::Blog } else { App::Shop };
         let weighted = [
             (5, Action::Up(app, number)),
@@ -358,7 +366,7 @@ impl Model {
                 },
                 Plan::blocks_traffic,
             );
-            writer.replica.service.as_str() != "db"
+            !["db", "uploads"].contains(&writer.replica.service.as_str())
                 || writer.spec.image != BROKEN_IMAGE && !is_blocked
         });
         let writes = self.world.contents.volumes.entry((host, name.to_owned())).or_default();
@@ -496,12 +504,12 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> 
         n_writes: 0,
         traced: is_traced.then(Default::default),
     };
-    if setup.shared == Shared::Folder {
+    if setup.shared.is_folder() {
         model.protect();
     }
     model.advance(Duration::from_secs(5));
     model.up(0, App::Shop, 0).expect("nothing is in the way");
-    if setup.shared == Shared::Folder {
+    if setup.shared.is_folder() {
         model.advance(Duration::from_secs(5));
         model.up(1, App::Blog, 0).expect("it joins the folder");
     }

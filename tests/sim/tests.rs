@@ -195,6 +195,11 @@ fn no_sequence_loses_a_write_to_a_shared_folder() {
 }
 
 #[test]
+fn no_sequence_loses_a_write_to_merged_data() {
+    explore_data(data::Hosts::Three, data::Shared::FolderOfOtherService);
+}
+
+#[test]
 fn witness_lets_either_of_two_hosts_take_over() {
     run_seeds("witness_power_cuts", witness::power_cuts, &[2]);
 }
@@ -243,6 +248,11 @@ fn witness_takeovers_only_lose_writes_since_the_last_copy() {
 #[test]
 fn witness_takeovers_keep_a_shared_folder_with_its_volumes() {
     explore_data(data::Hosts::Witness, data::Shared::Folder);
+}
+
+#[test]
+fn no_sequence_with_a_witness_loses_a_write_to_merged_data() {
+    explore_data(data::Hosts::Witness, data::Shared::FolderOfOtherService);
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub mod hardware;
 pub mod image_pins;
 pub mod lans;
 pub mod locate;
+pub mod peers;
 pub mod quota;
 pub mod schedule;
 pub mod shutdown;

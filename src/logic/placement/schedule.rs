@@ -10,6 +10,7 @@ mod ranking;
 
 use std::collections::BTreeMap;
 
+pub(crate) use self::colocation::place_all;
 pub use self::colocation::{Part, place_together};
 use self::load::{HostLoad, host_ports, service_key};
 pub use self::load::{Load, Refusal};

@@ -5,6 +5,8 @@
 //! every host that knows the revision also knows where its data is, even during a partition. Services that share data
 //! are assigned to one host that has enough resources for all of them, or to none.
 
+mod bundles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use super::Planner;
 use super::gang::gang_of;
 use super::targets::Target;
 use crate::placement::groups::groups;
-use crate::placement::schedule::{self, Part, Refusal, Rejections, Request, place_together};
+use crate::placement::schedule::{self, Load, Part, Refusal, Rejections, Request, place_together};
 use crate::view::HostView;
 use crate::volumes::uses::common_host;
 use crate::volumes::{current_data, may_mount};
@@ -70,7 +72,7 @@ impl Planner<'_> {
                 self.pins.insert(data.name.clone(), host.clone());
             }
         }
-        self.reserve_for_missing(&members, &places);
+        self.reserve_for_missing(&Vec::from_iter(members.keys().copied()), &members, &places);
         self.pin_replicas();
     }
 
@@ -185,10 +187,15 @@ impl Planner<'_> {
         if !members.values().any(|member| is_open(&member.data, places)) {
             return;
         }
-        for group in groups(&mounted(members, members.keys().copied(), |_| true)) {
-            if !is_open(&group.data, places) {
-                continue;
-            }
+        let mut all = groups(&mounted(members, members.keys().copied(), |_| true));
+        all.retain(|group| is_open(&group.data, places));
+        self.place_bundles(members, places);
+        let (placed, all): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|group| !is_open(&group.data, places));
+        for group in placed {
+            self.reserve_for_missing(&group.services, members, places);
+        }
+        for group in all {
             let hosts: BTreeSet<&HostId> =
                 group.data.iter().filter_map(|data| places.get(&data.name)).collect();
             // Data that already exists on several hosts does not tie services together; only those that share new data
@@ -203,7 +210,11 @@ impl Planner<'_> {
                 let open = group.data.iter().filter(|data| !places.contains_key(&data.name));
                 let open: BTreeSet<String> = open.map(|data| data.name.clone()).collect();
                 match self.place_group(&group.services, members, places) {
-                    Ok(host) => places.extend(open.into_iter().map(|name| (name, host.clone()))),
+                    Ok(host) => {
+                        places.extend(open.into_iter().map(|name| (name, host.clone())));
+                        // The next group must not count on the same resources.
+                        self.reserve_for_missing(&group.services, members, places);
+                    }
                     Err(rejections) => {
                         for service in group.services {
                             // Running replicas are still updated if they do not need new data.
@@ -236,6 +247,20 @@ impl Planner<'_> {
             [host] => Some(*host),
             [..] => return Err(Rejections::everywhere(Filter::Data, self.view)),
         };
+        let view = self.view;
+        self.try_placing(services, members, |parts, running, load| {
+            place_together(parts, bound, running, view, load).cloned()
+        })
+    }
+
+    /// Calls the scheduler with the replicas that services need, the number of their current ones on each host, and the
+    /// load without these.
+    fn try_placing<T>(
+        &mut self,
+        services: &[&ServiceName],
+        members: &Members<'_>,
+        place: impl FnOnce(&[Part<'_>], &BTreeMap<&HostId, u32>, &Load) -> T,
+    ) -> T {
         let replicas: Vec<ReplicaId> =
             services.iter().map(|service| self.replica(service, 1)).collect();
         let parts = replicas.iter().map(|replica| {
@@ -262,7 +287,7 @@ impl Planner<'_> {
             );
             *on.entry(&assignment.host).or_default() += 1;
         }
-        let placed = place_together(&parts, bound, &on, self.view, &self.load).cloned();
+        let placed = place(&parts, &on, &self.load);
         for assignment in &running {
             self.load.add(
                 &assignment.host,
@@ -276,8 +301,14 @@ impl Planner<'_> {
 
     /// Reserves resources on the host of their data for missing replicas, which are placed later because they wait for
     /// dependencies.
-    fn reserve_for_missing(&mut self, members: &Members<'_>, places: &Locations) {
-        for (service, member) in members.iter().filter(|(_, member)| !member.is_job) {
+    fn reserve_for_missing(
+        &mut self,
+        services: &[&ServiceName],
+        members: &Members<'_>,
+        places: &Locations,
+    ) {
+        let services = services.iter().map(|service| (*service, &members[*service]));
+        for (service, member) in services.filter(|(_, member)| !member.is_job) {
             let deployment = &*member.target.deployment;
             let hosts = member.data.iter().map(|data| places.get(&data.name));
             let Some(hosts) = hosts.collect::<Option<BTreeSet<&HostId>>>() else { continue };
@@ -311,7 +342,9 @@ impl Planner<'_> {
         promised: &mut Option<Arc<Deployment>>,
     ) -> bool {
         let existing = self.assignments.get(replica);
-        if existing.is_some_and(|existing| existing.host == *host || existing.is_over()) {
+        if existing.is_some_and(|existing| existing.host == *host || existing.is_over())
+            || self.load.has_reservation(host, replica)
+        {
             return true;
         }
         let request = Request { replica, deployment, pinned: Some(host), current: None };

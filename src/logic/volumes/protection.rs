@@ -6,6 +6,7 @@
 //! handovers. The data of an app that is `down` stays part of what it shares.
 
 mod down;
+mod merge;
 mod paths;
 mod sets;
 #[cfg(test)]
@@ -14,10 +15,13 @@ mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::merge::Merger;
 pub use self::paths::is_host_path;
+use self::sets::Draft;
 pub(crate) use self::sets::choice_command;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
 pub use super::running;
+use super::standby::default_anchor;
 use super::{down_apps, last_run, moves};
 use crate::state::State;
 use crate::view::ClusterView;
@@ -82,7 +86,16 @@ impl Survey {
         let down = down_apps(view).filter(|last| !apps.contains_key(&last.app));
         let down = down.take_while(|_| !units.is_empty()).collect();
         down::join(view, (&settings, &transfers), down, &mut units);
-        Self { sets: sets::build(view, (&settings, &moving), &transfers, &units) }
+        let mut drafts = sets::draft(view, &settings, &transfers, &units);
+        let merger = Merger::new(view, &transfers, proposal.found, &drafts);
+        drafts = sets::merge(view, &settings, drafts, |one, other| merger.merges(one, other));
+        let moved = view.relocated();
+        let sets = drafts.into_iter().map(|Draft { mut set, .. }| {
+            set.anchor = merger.anchor(&set);
+            set.activate(view, &moving, &moved);
+            set
+        });
+        Self { sets: sets.collect() }
     }
 
     /// Returns the sets in which an app takes part.
@@ -131,8 +144,13 @@ impl Survey {
             if !set.is_active && !set.has_moved {
                 continue;
             }
-            // Within one app, the mounts keep services together.
-            let needs_links = set.apps().len() + set.down.len() > 1 || !set.per_host().is_empty();
+            let anchor = set.anchor.as_ref().filter(|_| set.is_active && set.rules.is_some());
+            let anchor = anchor.filter(|name| Some(*name) != default_anchor(set.data.keys()));
+            revision.data.anchors.extend(anchor.cloned());
+            // Otherwise, the mounts keep services together.
+            let needs_links = set.is_merged
+                || set.apps().len() + set.down.len() > 1
+                || !set.per_host().is_empty();
             for (service, deployment) in revision.all_deployments_mut() {
                 let Some(member) = members().find(|member| member.services.contains(service))
                 else {
@@ -234,6 +252,7 @@ pub(super) fn prepare(
 
 fn clear(revision: &mut Revision) {
     revision.data.managed.clear();
+    revision.data.anchors.clear();
     for (_, deployment) in revision.all_deployments_mut() {
         deployment.placement.linked.clear();
         deployment.placement.per_host.clear();

@@ -31,7 +31,7 @@ pub const MEMBERS_MIN: usize = 3;
 /// Most members of such a cluster. In a larger one, a host probes each of the others too rarely.
 pub const MEMBERS_MAX: usize = 100;
 
-/// Volumes that are copied together, because services use all of them.
+/// Volumes that are copied together, because services use all of them or they belong to one app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     /// The app.
@@ -44,6 +44,8 @@ pub struct Group {
     pub rules: StandbyRules,
     /// The app that has them copied and plans their takeover, if that is another one.
     pub leader: Option<AppName>,
+    /// The volume or path after which the copy is named.
+    pub(crate) anchor: String,
 }
 
 /// Why other hosts cannot keep a copy of a volume.
@@ -59,13 +61,11 @@ pub struct NoCopies {
 }
 
 impl Group {
-    /// Returns the name of the copy: that of the first Docker volume, or else one that is derived from the first path.
+    /// Returns the name of the copy: that of one of its volumes, or one that is derived from one of its paths.
     pub fn copy_name(&self) -> String {
-        self.volumes.keys().find(|name| !is_path_name(name)).cloned().unwrap_or_else(|| {
-            let last = self.name().rsplit('/').next().unwrap_or_default().chars();
-            let last: String = last.filter(char::is_ascii_alphanumeric).take(32).collect();
-            format!("folder-{last}-{:016x}", stable_hash(&[self.name()]))
-        })
+        let Some((_, last)) = self.anchor.rsplit_once('/') else { return self.anchor.clone() };
+        let last: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        format!("folder-{last}-{:016x}", stable_hash(&[self.anchor.as_str()]))
     }
 
     /// Returns the number of the last takeover, whichever app has planned it.
@@ -268,6 +268,7 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
         services,
         rules: spec.standby.unwrap_or_default(),
         leader: revision.data.managed.get(&spec.name).and_then(|data| data.leader.clone()),
+        anchor: String::new(),
     };
     for one in data {
         let found = revision.data_spec(&one.name).filter(|(_, spec)| spec.bound_path().is_none());
@@ -282,7 +283,14 @@ _ => "set `x-standby` to `true` or `false` on each bind mount outside of the pro
         group.volumes.insert(one.name, key.clone());
         group.rules = strictest(group.rules, rules);
     }
-    Ok(group)
+    let anchor = group.volumes.keys().find(|name| revision.data.anchors.contains(*name));
+    let anchor = anchor.or_else(|| default_anchor(group.volumes.keys())).cloned();
+    Ok(Group { anchor: anchor.unwrap_or_default(), ..group })
+}
+
+/// Returns the first Docker volume, or else the first path.
+pub(super) fn default_anchor<'n>(names: impl Iterator<Item = &'n String>) -> Option<&'n String> {
+    names.min_by_key(|name| is_path_name(name))
 }
 
 /// Combines the rules of volumes that are copied together.

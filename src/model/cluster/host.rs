@@ -117,6 +117,9 @@ pub struct HostFacts {
     /// Whether it treats folders and anonymous volumes like named volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manages_folders: bool,
+    /// Whether it copies all data of an app on one host together, and knows [anchors](crate::AppData::anchors).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub merges_data: bool,
     /// Whether it supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
@@ -163,7 +166,7 @@ pub struct HostFacts {
     /// Anonymous volumes of first replicas, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub anonymous_volumes: BTreeMap<String, AnonymousVolume>,
-    /// Managed paths that it can neither send nor receive, each with a reason such as `is a mount point`.
+    /// Managed paths that it can neither send nor receive, each with a reason such as `already exists`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_paths: BTreeMap<String, String>,
     /// Volumes and paths that its replicas need and its disks lack. The host still owns them, so `volumes` keeps listing
@@ -250,6 +253,7 @@ impl HostFacts {
             pulls_first: true,
             updates_images: true,
             manages_folders: true,
+            merges_data: true,
             takes_snapshots: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),

@@ -2,7 +2,7 @@
 //!
 //! A managed folder or file has its absolute path as its name. No Docker volume has such a name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,10 @@ pub struct AppData {
     /// Folders, and volumes whose rules are not from this file, by name. Set by the agent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub managed: BTreeMap<String, ManagedData>,
+    /// The volumes and folders after which standby copies are named, where that is not the default. So a copy keeps its
+    /// name, and need not be made again, when other data joins it. Set by the agent.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub anchors: BTreeSet<String>,
 }
 
 /// A volume, folder or file that muster can copy.

@@ -2,7 +2,8 @@
 
 use super::*;
 use muster_logic::testing::{
-    Cluster, app, bind, dependency, deployment, host, mounting, revision, standby_copy, volume,
+    Cluster, app, bind, constraint, dependency, deployment, host, mounting, revision, standby_copy,
+    volume,
 };
 use muster_model::{
     Condition, HostBackups, HostStandbys, Intent, Mount, PullPolicy, Revision, StandbyRules,
@@ -154,4 +155,31 @@ fn lost_protection_is_reported_until_it_is_back() {
         [app()],
         "a new sender continues"
     );
+}
+
+#[test]
+fn spread_app_is_named_with_the_move_that_joins_it() {
+    let spread = |other: &str, is_constrained: bool| {
+        let on = |index: usize, name: &str| {
+            let mut one = mounting(&[volume(name)]);
+            one.placement.data_host = Some(host(index));
+            let here = constraint("node.hostname", &format!("name{index}"));
+            one.placement.constraints.extend(Some(here).filter(|_| index == 1 || is_constrained));
+            one
+        };
+        let mut cluster =
+            Cluster::running(3, revision(1, &[("db", on(1, "rows")), (other, on(2, "files"))]));
+        cluster.add_volume(1, "shop_rows");
+        cluster.add_volume(2, "shop_files");
+        assert!(!prediction(&cluster, 3).summary.contains("spread"));
+        let Prediction { summary, impacts, .. } = prediction(&cluster, 1);
+        let remedy = impacts.into_iter().find(|impact| impact.subject == "shop");
+        assert_eq!(summary.ends_with("app `shop` is spread over several hosts"), remedy.is_some());
+        remedy.and_then(|impact| impact.remedy)
+    };
+    assert_eq!(
+        spread("web", false).unwrap(),
+        "join its data with `muster volume mv shop_files name1`"
+    );
+    assert_eq!((spread("web", true), spread("db-replica", false)), (None, None));
 }

@@ -46,7 +46,7 @@ impl App {
     fn own_volume(self, shared: Shared) -> Option<&'static str> {
         match self {
             Self::Shop => Some(VOLUME),
-            Self::Blog => (shared == Shared::Folder).then_some(BLOG_VOLUME),
+            Self::Blog => shared.is_folder().then_some(BLOG_VOLUME),
         }
     }
 
@@ -56,11 +56,11 @@ impl App {
         file.deployments.retain(|name, _| name.as_str() == "db");
         for db in file.deployments.values_mut() {
             db.container.environment.insert("VERSION".to_owned(), version.to_string());
-            db.container.mounts.extend((shared == Shared::Folder).then(|| bind(FOLDER)));
+            db.container.mounts.extend(shared.is_folder().then(|| bind(FOLDER)));
         }
         file.networks.values_mut().for_each(|spec| spec.name = format!("{}_default", self.name()));
         for volume in file.volumes.values_mut() {
-            if shared == Shared::Folder {
+            if shared.is_folder() {
                 volume.name = format!("{}_data", self.name());
                 continue;
             }
@@ -70,6 +70,13 @@ impl App {
             if version == RENAMED {
                 (volume.name, volume.external) = (format!("{}_other", self.name()), false);
             }
+        }
+        if (self, shared) == (Self::Shop, Shared::FolderOfOtherService) {
+            let db = file.deployments.values_mut().next().expect("it has `db`");
+            let mut uploads = db.clone();
+            uploads.container.mounts = Vec::from_iter(db.container.mounts.pop());
+            uploads.container.image = "app:1".to_owned();
+            file.deployments.insert("uploads".into(), uploads);
         }
         let mut deployment = file.deployments.values().next().expect("it has `db`").clone();
         deployment.container.image = "job:1".to_owned();
@@ -138,7 +145,7 @@ impl Model {
         let input = LocateInput {
             view: &view,
             revision: &revision,
-            here: Some(view.me).filter(|_| command == "up" && self.setup.shared == Shared::Folder),
+            here: Some(view.me).filter(|_| command == "up" && self.setup.shared.is_folder()),
             folder: None,
             found: &found,
         };
@@ -306,7 +313,7 @@ impl Model {
 
     /// Moves the shared data. If no host has a fault, it has to arrive.
     pub(super) fn move_volume(&mut self, at: usize, to: usize, waits: bool) -> Option<()> {
-        if self.setup.shared == Shared::Folder {
+        if self.setup.shared.is_folder() {
             return self.move_set(at, FOLDER, to, waits);
         }
         let hosts = self.responding(at);

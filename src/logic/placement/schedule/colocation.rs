@@ -35,26 +35,46 @@ pub fn place_together<'a>(
     view: &ClusterView<'a>,
     load: &Load,
 ) -> Result<&'a HostId, Rejections> {
-    let live = || view.hosts.iter().filter(|(_, host)| host.liveness == Liveness::Alive);
-    for most in [SIMULATED_MAX, 1] {
-        let fits = live().filter(|(host, host_view)| {
-            rejected(parts, most, (host, host_view), (bound, running), load).is_none()
-        });
-        let ranks = fits.map(|(host, host_view)| {
-            let n_running = running.get(*host).copied().unwrap_or_default();
-            (rank(parts, (host, host_view), n_running, load), *host)
-        });
-        if let Some((_, host)) = ranks.min() {
-            return Ok(host);
-        }
+    let best = |most| best_host(parts, most, (bound, running), view, load);
+    if let Some(host) = best(SIMULATED_MAX).or_else(|| best(1)) {
+        return Ok(host);
     }
     let mut rejections = Rejections::default();
-    for (host, host_view) in live() {
+    for (host, host_view) in view.hosts.iter().filter(|(_, it)| it.liveness == Liveness::Alive) {
         if let Some(filter) = rejected(parts, 1, (host, host_view), (bound, running), load) {
             rejections.add(filter, &host_view.facts.name);
         }
     }
     Err(rejections)
+}
+
+/// Like [`place_together`], but only accepts a host with enough resources for all replicas.
+pub(crate) fn place_all<'a>(
+    parts: &[Part<'_>],
+    bound: Option<&HostId>,
+    running: &BTreeMap<&HostId, u32>,
+    view: &ClusterView<'a>,
+    load: &Load,
+) -> Option<&'a HostId> {
+    best_host(parts, SIMULATED_MAX, (bound, running), view, load)
+}
+
+fn best_host<'a>(
+    parts: &[Part<'_>],
+    most: u32,
+    (bound, running): (Option<&HostId>, &BTreeMap<&HostId, u32>),
+    view: &ClusterView<'a>,
+    load: &Load,
+) -> Option<&'a HostId> {
+    let fits = view.hosts.iter().filter(|(host, host_view)| {
+        host_view.liveness == Liveness::Alive
+            && rejected(parts, most, (host, host_view), (bound, running), load).is_none()
+    });
+    let ranks = fits.map(|(host, host_view)| {
+        let n_running = running.get(*host).copied().unwrap_or_default();
+        (rank(parts, (host, host_view), n_running, load), *host)
+    });
+    ranks.min().map(|(_, host)| host)
 }
 
 /// Returns the first filter that rejects a host with this many replicas of each part.

@@ -137,7 +137,7 @@ impl Load {
     }
 
     /// Returns true if resources are reserved on a host for a replica.
-    pub(super) fn has_reservation(&self, host: &HostId, replica: &ReplicaId) -> bool {
+    pub(crate) fn has_reservation(&self, host: &HostId, replica: &ReplicaId) -> bool {
         self.promised.get(replica).is_some_and(|(promised, _)| promised == host)
     }
 

@@ -282,3 +282,39 @@ fn cpu_limit_needs_a_host_with_enough_cpus() {
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(2)].into());
 }
+
+#[test]
+fn data_of_an_app_shares_a_host_unless_it_cannot() {
+    let own = |gib: u64, name: &str| with_memory(gib, &[volume(name)]);
+    let n_hosts = |services: &[(&str, Deployment)]| {
+        let mut cluster = Cluster::new(5);
+        cluster.set_label(4, "ssd", "1");
+        cluster.set_label(5, "west", "1");
+        assert!(cluster.deploy(revision(1, services)).waiting.is_empty());
+        hosts(&cluster).len()
+    };
+    let free = ["a", "b", "c", "d"].map(|name| (name, own(0, name)));
+    assert_eq!(n_hosts(&free), 1);
+    assert_eq!(n_hosts(&[("a", own(0, "a")), ("b", on_label("ssd", own(0, "b")))]), 1);
+    assert_eq!(n_hosts(&[("a", own(0, "a")), ("b", mounting(&[bind("/srv/uploads")]))]), 1);
+    let apart = [("a", on_label("west", own(0, "a"))), ("b", on_label("ssd", own(0, "b")))];
+    assert_eq!(n_hosts(&apart), 2);
+    assert_eq!(n_hosts(&["a", "b", "c", "d"].map(|name| (name, own(5, name)))), 4);
+    assert_eq!(n_hosts(&["etcd1", "etcd2", "etcd3"].map(|name| (name, own(0, name)))), 3);
+}
+
+#[test]
+fn new_data_joins_that_of_the_app_unless_its_host_is_down() {
+    let db = ("db", mounting(&[volume("rows")]));
+    for is_down in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.add_volume(2, "shop_rows");
+        cluster.deploy(revision(1, std::slice::from_ref(&db)));
+        if is_down {
+            cluster.kill(2);
+        }
+        let plan =
+            cluster.deploy(revision(2, &[db.clone(), ("web", mounting(&[volume("files")]))]));
+        assert_eq!(plan.pins["shop_files"] == host(2), !is_down);
+    }
+}

@@ -37,6 +37,16 @@ pub struct DataSet {
     pub is_active: bool,
     pub(super) is_moving: bool,
     pub(super) has_moved: bool,
+    /// Whether it has services that share no data.
+    pub(super) is_merged: bool,
+    /// The volume or path after which its copy has been named.
+    pub(super) anchor: Option<String>,
+}
+
+/// A set that may yet be merged with others.
+pub(super) struct Draft<'u> {
+    pub(super) set: DataSet,
+    pub(super) units: Vec<&'u Unit<'u>>,
 }
 
 /// A volume or folder, as another host creates it.
@@ -121,14 +131,31 @@ impl DataSet {
     pub fn per_host(&self) -> BTreeSet<&String> {
         self.members.iter().flat_map(|member| &member.per_host).collect()
     }
+
+    /// Determines whether it is copied or moved.
+    pub(super) fn activate(
+        &mut self,
+        view: &ClusterView<'_>,
+        moving: &BTreeSet<&str>,
+        moved: &BTreeSet<&String>,
+    ) {
+        self.is_moving = self.data.keys().any(|name| moving.contains(name.as_str()));
+        self.has_moved = self.data.keys().any(|name| moved.contains(name));
+        self.is_active = self.blocker.is_none()
+            && !self.data.is_empty()
+            && (self.rules.is_some()
+                || self.is_moving
+                || self.data.keys().any(|name| awaits_replica(view, name)));
+    }
 }
 
-pub(super) fn build(
+/// Groups units by the data that they share.
+pub(super) fn draft<'u>(
     view: &ClusterView<'_>,
-    (settings, moving): (&Protection, &BTreeSet<&str>),
+    settings: &Protection,
     transfers: &Transfers,
-    units: &[Unit<'_>],
-) -> Vec<DataSet> {
+    units: &'u [Unit<'u>],
+) -> Vec<Draft<'u>> {
     let mut groups: Vec<Vec<&Unit<'_>>> = Vec::new();
     for unit in units {
         let is_tied =
@@ -137,25 +164,42 @@ pub(super) fn build(
         let group = tied.flatten().chain([unit]).collect();
         groups.push(group);
     }
-    let mut sets: Vec<DataSet> =
-        groups.iter().filter_map(|group| describe(view, settings, group)).collect();
-    let moved = view.relocated();
-    let names: Vec<String> = sets.iter().flat_map(|set| set.data.keys().cloned()).collect();
-    for set in &mut sets {
+    let drafts = groups.into_iter();
+    let mut drafts: Vec<Draft<'_>> = drafts
+        .filter_map(|units| Some(Draft { set: describe(view, settings, &units)?, units }))
+        .collect();
+    let names: Vec<String> = drafts.iter().flat_map(|it| it.set.data.keys().cloned()).collect();
+    for Draft { set, .. } in &mut drafts {
         let twice = set
             .data
             .keys()
             .find(|name| names.iter().filter(|other| overlap(name, other)).count() > 1);
         set.blocker = set.blocker.take().or(twice.cloned().map(Blocker::Ambiguous));
-        set.is_moving = set.data.keys().any(|name| moving.contains(name.as_str()));
-        set.has_moved = set.data.keys().any(|name| moved.contains(name));
-        set.is_active = set.blocker.is_none()
-            && !set.data.is_empty()
-            && (set.rules.is_some()
-                || set.is_moving
-                || set.data.keys().any(|name| awaits_replica(view, name)));
     }
-    sets
+    drafts
+}
+
+/// Merges sets until `belong_together` holds for no two of them.
+pub(super) fn merge<'u>(
+    view: &ClusterView<'_>,
+    settings: &Protection,
+    drafts: Vec<Draft<'u>>,
+    belong_together: impl Fn(&Draft<'u>, &Draft<'u>) -> bool,
+) -> Vec<Draft<'u>> {
+    let mut merged: Vec<Draft<'u>> = Vec::new();
+    for mut draft in drafts {
+        while let Some(index) = merged.iter().position(|other| belong_together(other, &draft)) {
+            let other = merged.remove(index);
+            let units = [other.units, draft.units].concat();
+            let set = describe(view, settings, &units).expect("both sets have a running unit");
+            // The file of one service may have rules, while another one gets those of the cluster.
+            let rules = other.set.rules.into_iter().chain(draft.set.rules).reduce(strictest);
+            let host = set.host.or(other.set.host).or(draft.set.host);
+            draft = Draft { set: DataSet { rules, host, is_merged: true, ..set }, units };
+        }
+        merged.push(draft);
+    }
+    merged
 }
 
 /// Paths that stay behind only tie the services of one app, which may talk through a socket there.
@@ -228,6 +272,8 @@ fn describe(view: &ClusterView<'_>, settings: &Protection, units: &[&Unit<'_>]) 
         is_active: false,
         is_moving: false,
         has_moved: false,
+        is_merged: false,
+        anchor: None,
     })
 }
 

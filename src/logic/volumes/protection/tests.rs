@@ -1,5 +1,7 @@
 //! Surveys of small clusters.
 
+mod merge;
+
 use super::*;
 use crate::placement::locate::LocateInput;
 use crate::testing::{Cluster, bind, host, host_number, mounting, revision, standby_copy, volume};

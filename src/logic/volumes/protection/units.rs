@@ -32,7 +32,13 @@ pub(super) struct Unit<'a> {
     pub(super) data: BTreeMap<String, Kind>,
 }
 
-impl Unit<'_> {
+impl<'a> Unit<'a> {
+    /// Returns the requirements of all its services.
+    pub(super) fn deployment(&self) -> Cow<'a, Deployment> {
+        let job = || Cow::Borrowed(&self.revision.jobs[self.name].deployment);
+        self.revision.pod(self.name).unwrap_or_else(job)
+    }
+
     /// Returns its managed folder that is or contains a path.
     pub(super) fn folder_of(&self, path: &str) -> Option<&String> {
         let folders = self.data.iter().filter(|(_, kind)| **kind == Kind::Folder);
@@ -122,9 +128,14 @@ pub(super) fn of<'a>(
         let used = before
             .and_then(|before| Some(before.local_data(before.deployment(name)?)))
             .unwrap_or_default();
-        let last = used
+        // Linked data may have moved on while its app was down.
+        let (mounted, linked): (Vec<_>, Vec<_>) = used
             .iter()
             .map(|data| &data.name)
+            .partition(|name| data.keys().any(|own| overlap(own, name)));
+        let last = mounted
+            .into_iter()
+            .chain(linked)
             .chain(data.keys().filter(|name| !anonymous.contains_key(name)))
             .filter_map(|name| locations.get_key_value(name));
         // A path that stays behind says nothing about where the rest is.

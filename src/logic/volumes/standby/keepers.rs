@@ -13,14 +13,15 @@ const RESTART_GRACE_SECS: u64 = 900;
 /// With more stalled hosts than this, no new one is tried: the source is probably at fault.
 const STALLED_MAX: usize = 2;
 
-/// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous
-/// order. A host whose updates have stalled keeps trying until another one has taken its place.
+/// Returns the hosts that keep copies of the volumes on `from`: those that have all or part of one, then the first in
+/// rendezvous order. A host whose updates have stalled keeps trying until another one has taken its place.
 pub fn keepers<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
     from: &HostId,
     now: WallSeconds,
 ) -> Vec<&'a HostId> {
+    let name = group.copy_name();
     let hosts = view.hosts.iter().filter(|(host, _)| **host != from);
     let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
     let ranked = hosts.filter_map(|(host, found)| {
@@ -29,8 +30,9 @@ pub fn keepers<'a>(
             copy.is_some_and(|copy| now.0 < copy.at.0.saturating_add(RESTART_GRACE_SECS));
         let is_there = found.liveness != Liveness::Dead || may_return;
         let has_room = copy.is_some() || !found.facts.disk_full;
+        let has_part = view.state.standbys_of(host).is_some_and(|it| it.copies.contains_key(&name));
         let weight = Reverse(weight(group.name(), host));
-        is_there.then_some((copy.is_none(), !has_room, weight, *host))
+        is_there.then_some((copy.is_none(), !has_room, !has_part, weight, *host))
     });
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_unstable();
