@@ -19,7 +19,7 @@ pub(crate) mod shares;
 pub(crate) mod snapshots;
 pub(crate) mod standby;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
@@ -45,7 +45,7 @@ use muster_storage::aside::{Reason, set_aside};
 use muster_storage::folders::Folders;
 use muster_storage::size::disk_usage;
 use muster_storage::start_gate::StartGate;
-use muster_storage::{Storage, aside, blocking, content, find, rename, write_failure};
+use muster_storage::{Storage, aside, blocking, content, find, request, write_failure};
 use muster_swarm::{RecvStream, SendStream, Transport};
 
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -196,12 +196,12 @@ impl Mover {
         blocking(copy).await.map_err(|error| write_failure(&error))
     }
 
-    /// Copies the remaining changes of a volume that moves to this host, unless it is already here. No container may be
-    /// using it.
+    /// Copies the remaining changes of a volume that moves to this host, and of the rest of its set, unless they are
+    /// already here. No container may be using them.
     ///
     /// # Errors
     ///
-    /// If the copy fails. The next attempt continues where this one stopped.
+    /// If a copy fails. The next attempt continues where this one stopped.
     #[tracing::instrument(name = "volume", skip_all, fields(id = %volume.spec.name))]
     pub(super) async fn complete(
         &self,
@@ -213,15 +213,46 @@ impl Mover {
         if volume.spec.reach() != Reach::Host || volume.spec.bound_path().is_some() {
             return Ok(());
         }
+        let (name, source) = (volume.spec.name.clone(), from.0.clone());
+        let set = core.query(move |core| moves::arriving_with(&core.view(), &name, &source)).await;
+        let set = set.map_err(|error| Failure::from(error.message))?.into_iter();
+        let set = set.map(|one| request(one.app.as_str(), &one.key, one.spec));
+        let set: BTreeMap<String, CreateVolume> =
+            set.chain([volume.clone()]).map(|one| (one.spec.name.clone(), one)).collect();
+        // Both the start of a container and `arrivals` get here. They lock in the same order.
+        let (mut guards, mut copies) = (Vec::new(), Vec::new());
+        for name in set.keys() {
+            guards.push(self.lock(name, COPY_TIMEOUT).await?);
+        }
+        for volume in set.values() {
+            let copy = self.final_sync(volume, from, progress).await?;
+            copies.extend(copy.map(|folder| (volume, folder)));
+        }
+        for (volume, _) in &copies {
+            // First, so that no two hosts ever name each other for a complete volume.
+            commit(core, StandbyEvent::Arrived(volume.spec.name.clone())).await?;
+        }
+        for (volume, folder) in copies {
+            self.install(volume, folder).await?;
+            tracing::info!(volume = volume.spec.name, host = %from.0, "moved a volume to this host");
+        }
+        Ok(())
+    }
+
+    /// Completes the temporary volume of a move, and returns its folder. Returns `None` if it has been installed.
+    async fn final_sync(
+        &self,
+        volume: &CreateVolume,
+        from: &(HostId, SocketAddr),
+        progress: Option<&Progress>,
+    ) -> Result<Option<PathBuf>, Failure> {
         let name = &volume.spec.name;
-        // Both the start of a container and `arrivals` get here.
-        let _guard = self.lock(name, COPY_TIMEOUT).await?;
         if !self.has_content(volume).await? && self.storage.volume(name).await?.is_some() {
             if self.find_incoming(volume).await?.is_some() {
                 // The agent died right after the rename.
                 self.storage.adopt(name).await?;
             }
-            return self.remove_incoming(volume).await;
+            return self.remove_incoming(volume).await.map(|()| None);
         }
         let copied = Arc::new(Copied::default());
         let folder = self.create_incoming(volume).await?;
@@ -231,25 +262,20 @@ impl Mover {
         loop {
             // Both branches are cancel-safe: the copy is only pinned here.
             tokio::select! {
-                result = &mut copy => break result?,
+                result = &mut copy => return result.map(|()| Some(folder)),
                 _ = report.tick() => {}
             }
             if let Some(progress) = progress {
                 progress.report_received(describe_progress(name, &copied)).await;
             }
         }
-        // First, so that no two hosts ever name each other for a complete volume.
-        commit(core, StandbyEvent::Arrived(name.clone())).await?;
-        self.install(volume, folder).await?;
-        tracing::info!(volume = name, host = %from.0, "moved a volume to this host");
-        Ok(())
     }
 
     /// Moves the complete content of the temporary volume to the actual one, and removes the temporary one.
     async fn install(&self, volume: &CreateVolume, copy: PathBuf) -> Result<(), Failure> {
         let content = content(&volume.spec.name, copy).await?;
         self.storage.ensure_volume(volume).await?;
-        rename(content, find(&self.storage, &volume.spec.name).await?.folder).await?;
+        self.storage.rename(content, find(&self.storage, &volume.spec.name).await?.folder).await?;
         self.storage.adopt(&volume.spec.name).await?;
         self.remove_incoming(volume).await
     }

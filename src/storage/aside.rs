@@ -1,11 +1,11 @@
 //! Sets data aside instead of deleting it. See [`muster_logic::volumes::aside`].
 //!
-//! Data only moves by renames on one file system, so it is complete under one name at every moment.
+//! Data only moves by [`Storage::rename`], so it is complete under one name at every moment.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{self, rename};
+use crate::disk;
 use crate::storage::Storage;
 use crate::storage::find;
 use muster_docker::CreateVolume;
@@ -53,7 +53,7 @@ pub async fn set_folder_aside(
     }
     let content = disk::content(original, content).await?;
     let (name, folder) = create(storage, original, reason, at).await?;
-    if let Err(failure) = rename(content, folder.clone()).await {
+    if let Err(failure) = storage.rename(content, folder.clone()).await {
         // The rename may have succeeded, and only the sync have failed.
         if is_empty(&folder).await? {
             storage.remove_volume(&name).await?;

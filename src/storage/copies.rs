@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use crate::aside::{self, Reason};
 use crate::folders::Folders;
-use crate::storage::{Storage, find};
+use crate::storage::{PART_APP, Storage, find};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::volumes::standby::SUFFIX;
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
@@ -17,8 +18,6 @@ use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
 
 /// Key of these volumes. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
-/// The app in the labels of copies of managed folders. No app can have this name.
-pub const PART_APP: &str = "muster.standby";
 /// Folder with the journal.
 const JOURNAL: &str = "muster-journal";
 
@@ -38,9 +37,10 @@ pub fn part_of(folder: &Labelled) -> Option<(&str, &str)> {
 }
 
 /// A standby copy on this host.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct CopyLocation {
     name: String,
+    folders: Arc<Folders>,
     /// Folder with a folder for each volume.
     pub root: PathBuf,
     /// Folder with the journal.
@@ -57,7 +57,8 @@ impl CopyLocation {
         let found = storage.volume(&volume_of(name)).await.map_err(|error| error.sentence())?;
         let folder = found.map(|found| found.folder).filter(|folder| folder.is_absolute());
         Ok(folder.and_then(|root| {
-            Some(Self { name: name.to_owned(), journal: root.parent()?.join(JOURNAL), root })
+            let (name, folders) = (name.to_owned(), Arc::clone(&storage.folders));
+            Some(Self { name, folders, journal: root.parent()?.join(JOURNAL), root })
         }))
     }
 
@@ -74,13 +75,16 @@ impl CopyLocation {
 
     /// Returns the folder with the copy of a volume or path.
     pub fn part(&self, volume: &str) -> PathBuf {
-        match volume.rsplit_once('/') {
-            Some((parent, name)) => {
-                format!("{parent}/.{name}{SUFFIX}-{}", &sha256_hex(self.name.as_bytes())[..8])
-                    .into()
-            }
+        match self.part_name(volume) {
+            Some(name) => self.folders.copy_location(&name).into(),
             None => self.root.join(volume),
         }
+    }
+
+    /// Returns the name under which the copy of a path is listed.
+    fn part_name(&self, volume: &str) -> Option<String> {
+        let (parent, name) = volume.rsplit_once('/')?;
+        Some(format!("{parent}/.{name}{SUFFIX}-{}", &sha256_hex(self.name.as_bytes())[..8]))
     }
 
     /// Fails if the disk of a part is not mounted. The part may still be complete, so the copy has to stay as it is.
@@ -100,10 +104,8 @@ impl CopyLocation {
 
     /// Creates the folder of a part if it does not exist. Fails if something else has taken its place.
     pub async fn create_part(&self, storage: &Storage, volume: &str) -> Result<PathBuf, String> {
-        let folder = self.part(volume);
-        if is_path_name(volume) {
-            let spec =
-                VolumeSpec { name: folder.to_string_lossy().into_owned(), ..VolumeSpec::default() };
+        if let Some(name) = self.part_name(volume) {
+            let spec = VolumeSpec { name, ..VolumeSpec::default() };
             let part = CreateVolume {
                 app: PART_APP.to_owned(),
                 key: format!("{}:{volume}", self.name),
@@ -112,9 +114,11 @@ impl CopyLocation {
             storage.ensure_volume(&part).await.map_err(|error| error.sentence())?;
             storage.note_disk(&part.spec.name).await.map_err(|error| error.sentence())?;
         } else {
-            tokio::fs::create_dir_all(&folder).await.map_err(|error| error.to_string())?;
+            tokio::fs::create_dir_all(self.part(volume))
+                .await
+                .map_err(|error| error.to_string())?;
         }
-        Ok(folder)
+        Ok(self.part(volume))
     }
 
     /// Deletes the copies of managed folders other than these.

@@ -1,11 +1,14 @@
 //! Renames folders durably, outside of the async runtime.
 
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use muster_model::{Failure, is_path_name};
-use muster_sync::SINGLE_FILE;
+use muster_sync::{SINGLE_FILE, if_exists};
+
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Accesses the disk in a thread of its own.
 pub async fn blocking<T: Send + 'static>(
@@ -38,18 +41,38 @@ pub async fn content(name: &str, copy: PathBuf) -> Result<PathBuf, Failure> {
 
 /// Puts a folder or file in the place of an empty folder on the same file system. Replaces nothing else.
 pub async fn rename(from: PathBuf, to: PathBuf) -> Result<(), Failure> {
-    let rename = move || {
-        if !from.symlink_metadata()?.is_dir() {
-            std::fs::remove_dir(&to)?;
-        }
-        std::fs::rename(&from, &to)?;
-        sync_parents([&from, &to])
-    };
-    blocking(rename).await.map_err(|error| write_failure(&error))
+    blocking(move || replace_empty(&from, &to)).await.map_err(|error| write_failure(&error))
 }
 
-/// Writes the names of renamed folders to the disk, which must happen before a container writes to them.
-pub fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
-    let mut parents = folders.into_iter().filter_map(Path::parent);
-    parents.try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
+/// Like [`rename`], but blocks.
+pub(crate) fn replace_empty(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.symlink_metadata()?.is_dir() {
+        fs::remove_dir(to)?;
+    } else if is_blank(to).unwrap_or(false) {
+        if_exists(fs::remove_dir(to.join(LOST_AND_FOUND)))?;
+    }
+    fs::rename(from, to)?;
+    sync_parent(from).and_then(|()| sync_parent(to))
+}
+
+/// Writes the name of a renamed folder to the disk, which must happen before a container writes to it.
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}
+
+/// Returns true if a folder is empty, or has only the empty `lost+found` of a new file system.
+pub(crate) fn is_blank(folder: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let is_of_file_system = entry.file_name() == LOST_AND_FOUND && entry.file_type()?.is_dir();
+        if !is_of_file_system || fs::read_dir(entry.path())?.next().is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Removes the cache that a copy into a folder has left beside it.
+pub(crate) fn remove_index(folder: &Path) -> io::Result<()> {
+    if_exists(fs::remove_file(muster_sync::index_path(folder))).map(drop)
 }

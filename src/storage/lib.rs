@@ -15,10 +15,11 @@ pub mod restic;
 pub mod size;
 pub mod start_gate;
 mod storage;
+mod swaps;
 pub mod temporary;
 mod verify;
 
-pub use self::disk::{blocking, content, rename, sync_parents, write_failure};
+pub use self::disk::{blocking, content, rename, write_failure};
 pub use self::identity::Absence;
 pub use self::storage::{Storage, StorageError, find, plain_folder, request, unverified_folder};
 pub use self::verify::Occasion;

@@ -1,6 +1,10 @@
 //! Reads the mount table: file servers and mount points.
 
 use std::fs;
+use std::io;
+use std::path::Path;
+
+use muster_sync::if_exists;
 
 /// File systems that other hosts can also mount.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[
@@ -22,6 +26,13 @@ pub const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 /// Returns the paths on which something is mounted.
 pub fn mount_points(mounts: &str) -> impl Iterator<Item = String> {
     mounts.lines().filter_map(|line| line.split(' ').nth(4).map(unescape))
+}
+
+/// Returns true if something is mounted on a path. Blocks.
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let real = if_exists(path.canonicalize())?.filter(|_| !path.is_symlink());
+    let Some(real) = real else { return Ok(false) };
+    Ok(mount_points(&fs::read_to_string(MOUNT_TABLE)?).any(|at| real == Path::new(&at)))
 }
 
 /// Returns the location of a path on a file server, if it is on one. It is the same for every host that mounts it.

@@ -2,12 +2,17 @@
 //! running, so an empty list of users does not prove that the volume is free.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::storage::Storage;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
 use tokio::time::Instant;
+
+use crate::disk::lock;
+use crate::folders::Folders;
+use crate::mounts::is_mount_point;
+use crate::storage::Storage;
+use muster_model::{is_path_name, is_within};
 
 /// Maximum time to wait until the containers of a volume have stopped.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -15,20 +20,55 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The containers that Docker is starting on this host.
 #[derive(Debug, Default)]
-pub struct StartGate(RwLock<()>);
+pub struct StartGate {
+    starts: RwLock<()>,
+    /// The volumes and folders on which no container may start.
+    blocked: Mutex<Vec<String>>,
+}
+
+/// Keeps containers from starting on some volumes until it is dropped.
+#[derive(Debug)]
+pub struct Blocked<'g> {
+    gate: &'g StartGate,
+    names: Vec<String>,
+    /// Blocks all other starts too.
+    #[cfg_attr(not(test), expect(dead_code, reason = "it is only held"))]
+    all_starts: Option<RwLockWriteGuard<'g, ()>>,
+}
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        let mut blocked = lock(&self.gate.blocked);
+        for name in &self.names {
+            if let Some(index) = blocked.iter().position(|one| one == name) {
+                blocked.swap_remove(index);
+            }
+        }
+    }
+}
 
 impl StartGate {
-    /// Registers a start until the guard is dropped. Callers take no other lock before it.
-    pub async fn begin(&self) -> RwLockReadGuard<'_, ()> {
-        self.0.read().await
+    /// Registers the start of a container that mounts this data, until the guard is dropped. Callers take no other lock
+    /// before it.
+    pub async fn begin(&self, data: &[String]) -> RwLockReadGuard<'_, ()> {
+        let is_mounted = |name: &String| data.iter().any(|own| is_within(own, name));
+        loop {
+            let guard = self.starts.read().await;
+            if !lock(&self.blocked).iter().any(is_mounted) {
+                return guard;
+            }
+            drop(guard);
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits for the starts in progress. No other begins until the guard is dropped.
     pub async fn block(&self) -> RwLockWriteGuard<'_, ()> {
-        self.0.write().await
+        self.starts.write().await
     }
 
-    /// Waits until no container uses these frozen volumes, and blocks starts.
+    /// Waits until no container uses these frozen volumes, and blocks starts. If one is a mount point, whose files take long
+    /// to replace, containers with other data can still start.
     ///
     /// # Errors
     ///
@@ -37,12 +77,19 @@ impl StartGate {
         &self,
         storage: &Storage,
         volumes: &[&str],
-    ) -> Result<RwLockWriteGuard<'_, ()>, String> {
+    ) -> Result<Blocked<'_>, String> {
+        let mut is_slow = false;
+        for path in volumes.iter().filter(|name| is_path_name(name)) {
+            let check = |all: &Folders, path: &str| is_mount_point(all.location(path)?.as_ref());
+            is_slow |= storage.on_folder(path, check).await.map_err(|error| error.sentence())?;
+        }
         loop {
             await_all(storage, volumes, STOP_TIMEOUT).await?;
-            let blocked = self.block().await;
+            let all = self.block().await;
             if await_all(storage, volumes, Duration::ZERO).await.is_ok() {
-                return Ok(blocked);
+                let names = Vec::from_iter(volumes.iter().map(|name| (*name).to_owned()));
+                lock(&self.blocked).extend(names.clone());
+                return Ok(Blocked { gate: self, names, all_starts: (!is_slow).then_some(all) });
             }
         }
     }
@@ -118,17 +165,20 @@ mod tests {
         let volume = CreateVolume { app: "a".to_owned(), key: "data".to_owned(), spec };
         storage.ensure_volume(&volume).await.unwrap();
         container.volumes.insert(volume.key, volume.spec.name);
-        let starting = starts.begin().await;
+        let starting = starts.begin(&[]).await;
         let mut released = pin!(starts.block_when_released(&storage, &["data"]));
         assert!(timeout(STOP_TIMEOUT / 4, &mut released).await.is_err(), "it is starting");
         let id = engine.run(&container).await.unwrap();
         drop(starting);
         assert!(timeout(STOP_TIMEOUT / 4, &mut released).await.is_err(), "it is running");
         engine.stop_within(&id, None).await.unwrap();
-        let blocked = released.await.unwrap();
+        let mut blocked = released.await.unwrap();
 
-        assert!(starts.begin().now_or_never().is_none());
+        let may_start = |name: &str| starts.begin(&[name.to_owned()]).now_or_never().is_some();
+        assert!(!may_start("data") && !may_start("other"));
+        blocked.all_starts = None;
+        assert!(!may_start("data") && may_start("other"));
         drop(blocked);
-        assert!(starts.begin().now_or_never().is_some());
+        assert!(may_start("data"));
     }
 }

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-use crate::disk::blocking;
+use crate::disk::{blocking, write_failure};
 use crate::folders::Folders;
 use crate::known_data::KnownData;
 use crate::size::disk_usage_while;
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
+use muster_logic::volumes::{aside, moves};
 use muster_model::{Failure, LocalVolume, VolumeSpec, is_path_name, split_foreign_key};
 
 /// Time limit for the sizes of all folders in a listing. Those that are left have none.
@@ -22,11 +23,16 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent reads for users. One on a failing disk may never end.
 const READS_MAX: usize = 4;
 
+/// The app in the labels of standby copies of managed folders. No app can have this name.
+pub(crate) const PART_APP: &str = "muster.standby";
+/// Between the name of a volume and the random part in the name of its temporary one.
+pub(crate) const TEMP_INFIX: &str = ".backup-";
+
 /// The volumes and managed folders of this host.
 #[derive(Debug, Clone)]
 pub struct Storage {
     docker: Arc<dyn Engine>,
-    folders: Arc<Folders>,
+    pub(crate) folders: Arc<Folders>,
     pub(crate) known: Arc<KnownData>,
     pub(crate) read_permits: Arc<Semaphore>,
 }
@@ -96,12 +102,14 @@ impl Storage {
         if !is_path_name(name) {
             return Ok(self.docker.volume(name).await?);
         }
-        let info = || VolumeInfo {
-            driver: "local".to_owned(),
-            folder: name.into(),
-            ..VolumeInfo::default()
+        let find = |folders: &Folders, path: &str| {
+            folders.has(path)?.then(|| folders.location(path)).transpose()
         };
-        Ok(self.on_folder(name, Folders::has).await?.then(info))
+        Ok(self.on_folder(name, find).await?.map(|folder| VolumeInfo {
+            driver: "local".to_owned(),
+            folder: folder.into(),
+            ..VolumeInfo::default()
+        }))
     }
 
     /// Returns muster's volumes and folders.
@@ -137,7 +145,24 @@ impl Storage {
         if !is_path_name(&spec.name) {
             return Ok(self.docker.ensure_volume(volume).await?);
         }
-        self.on_folder(&spec.name, move |folders, path| folders.create(path, app, key)).await
+        let labelled = Labelled { name: spec.name.clone(), app, key };
+        let create = move |folders: &Folders, path: &str| {
+            let labels = (labelled.app.clone(), labelled.key.clone());
+            folders.create(path, labels, original_of(&labelled))
+        };
+        self.on_folder(&spec.name, create).await
+    }
+
+    /// Puts a folder or file in the place of the empty folder of a volume or path. Replaces nothing else.
+    pub async fn rename(&self, from: PathBuf, to: PathBuf) -> Result<(), Failure> {
+        let folders = Arc::clone(&self.folders);
+        blocking(move || folders.rename(&from, &to)).await.map_err(|error| write_failure(&error))
+    }
+
+    /// Undoes or completes a replacement of the files in a mount point that a crash has interrupted.
+    pub async fn recover_folders(&self) -> io::Result<()> {
+        let folders = Arc::clone(&self.folders);
+        blocking(move || folders.recover()).await
     }
 
     /// Deletes a volume or a copy of a folder that muster has created. Never deletes files in the folder itself.
@@ -168,8 +193,46 @@ impl Storage {
 
     /// Returns the containers that mount it and are not stopped.
     pub async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
-        self.docker.volume_users(name).await
+        let mut all = BTreeSet::new();
+        for name in self.aliases(name).await {
+            all.extend(self.docker.volume_users(&name).await?);
+        }
+        Ok(all)
     }
+
+    /// Returns the running containers that can write to it.
+    pub async fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
+        let mut all = BTreeSet::new();
+        for name in self.aliases(name).await {
+            all.extend(self.docker.volume_writers(&name).await?);
+        }
+        Ok(all)
+    }
+
+    /// Returns a name, and the target if it is a link, which other containers may mount directly.
+    async fn aliases(&self, name: &str) -> BTreeSet<String> {
+        let mut all = BTreeSet::from([name.to_owned()]);
+        if is_path_name(name) {
+            all.extend(self.on_folder(name, Folders::location).await);
+        }
+        all
+    }
+}
+
+/// Returns the path that a folder is a copy of.
+fn original_of(copy: &Labelled) -> Option<&str> {
+    if copy.name == copy.key {
+        return None;
+    }
+    if copy.app == PART_APP {
+        return copy.key.split_once(':').map(|(_, original)| original);
+    }
+    if copy.app == aside::APP {
+        let (original, _) = aside::split(&copy.name)?;
+        let is_partial = copy.key == aside::Reason::PartialSnapshot.key();
+        return if is_partial { original.strip_suffix(".partial") } else { Some(original) };
+    }
+    moves::destination(&copy.name).or_else(|| Some(copy.name.rsplit_once(TEMP_INFIX)?.0))
 }
 
 /// Returns the request for an entry of [`Revision::data_specs`](muster_model::Revision::data_specs).

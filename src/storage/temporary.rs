@@ -6,15 +6,12 @@ use std::path::PathBuf;
 
 use super::restic::APP;
 use crate::disk::blocking;
-use crate::storage::Storage;
-use crate::storage::plain_folder;
+use crate::storage::{Storage, TEMP_INFIX, plain_folder};
 use muster_docker::CreateVolume;
 use muster_model::VolumeSpec;
 
 /// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
 const KEY: &str = "muster:temporary";
-/// Between the name of a volume and the random part in the name of its temporary one.
-const INFIX: &str = ".backup-";
 
 /// A temporary volume.
 #[derive(Debug)]
@@ -28,7 +25,7 @@ pub struct TempVolume {
 impl TempVolume {
     /// Creates an empty temporary volume for the volume `original`.
     pub async fn create(storage: &Storage, original: &str) -> Result<Self, String> {
-        let name = format!("{original}{INFIX}{:016x}", rand::random::<u64>());
+        let name = format!("{original}{TEMP_INFIX}{:016x}", rand::random::<u64>());
         let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
         let volume = CreateVolume { app: APP.to_owned(), key: KEY.to_owned(), spec };
         storage.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
@@ -43,7 +40,7 @@ impl TempVolume {
 
 /// Returns the volume that a temporary one belongs to, judging by its name. Never a reason to remove a volume.
 pub fn original_of(name: &str) -> Option<&str> {
-    name.rsplit_once(INFIX).map(|(original, _)| original)
+    name.rsplit_once(TEMP_INFIX).map(|(original, _)| original)
 }
 
 /// Removes all temporary volumes except those in `kept`. No backup or restore may be running.

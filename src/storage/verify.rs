@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::disk::{blocking, lock};
+use crate::folders::Folders;
 use crate::identity::{Absence, Identity, has_files};
 use crate::known_data::{Entry, KnownData};
 use crate::mounts::{MOUNT_TABLE, read_only_disks};
@@ -208,6 +209,9 @@ impl Storage {
 
     async fn look_for(&self, name: &str) -> Result<Option<Absence>, StorageError> {
         self.on_known(name, KnownData::check_file).await?;
+        if is_path_name(name) {
+            self.on_folder(name, Folders::check_settled).await?;
+        }
         let Some(entry) = self.known.get(name) else {
             let path = name.to_owned();
             let awaited = move |known: &KnownData| match known.unmounted_disk(&path)? {

@@ -63,6 +63,13 @@ impl Stamp {
     }
 }
 
+/// Returns the file with the index of the copy in a folder.
+pub fn index_path(copy: &Path) -> PathBuf {
+    let mut name = OsString::from(".");
+    name.extend([copy.file_name().unwrap_or_default(), ".muster-index".as_ref()]);
+    copy.with_file_name(name)
+}
+
 /// The index of a copy. Its file is next to the copy, where no container sees it.
 #[derive(Debug)]
 pub(crate) struct Index {
@@ -88,9 +95,7 @@ impl Index {
 
     /// Opens the index for a pass that lists only some files, and keeps the fingerprints of the others.
     pub(crate) fn open(copy: &Path) -> io::Result<Self> {
-        let mut name = OsString::from(".");
-        name.extend([copy.file_name().unwrap_or_default(), ".muster-index".as_ref()]);
-        let path = copy.with_file_name(name);
+        let path = index_path(copy);
         let mut index =
             Self { path, unread: None, known: Vec::new(), next: Vec::new(), linked: Vec::new() };
         if_exists(index.read_appended()).map_err(error_context("read", &index.path))?;

@@ -47,6 +47,7 @@ pub use self::open_beneath::{open_beneath, path_of};
 pub use crate::deprecated::*;
 pub use copy::copy;
 pub use files::{empty_folder, flush, if_exists, is_docker_data};
+pub use index::index_path;
 pub use journal::{Journal, Summary, apply, set_note, summary};
 pub use list::SINGLE_FILE;
 pub use mark::{Likeness, Mark};

@@ -75,8 +75,9 @@ impl Executor {
             Operation::Pull { containers } => self.pull(containers, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
-                check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
-                let _starting = self.mover.starts.begin().await;
+                let needs =
+                    check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
+                let _starting = self.mover.starts.begin(&Vec::from_iter(needs.into_keys())).await;
                 let _guard = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
                 self.start(&container, &progress.core).await
@@ -89,8 +90,9 @@ impl Executor {
                 self.run_pre_stop(&container, farewell, &progress.core).await;
                 self.engine.stop_within(&container, timeout).await?;
                 progress.report(Phase::Starting).await;
-                check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
-                let _starting = self.mover.starts.begin().await;
+                let needs =
+                    check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
+                let _starting = self.mover.starts.begin(&Vec::from_iter(needs.into_keys())).await;
                 self.start(&container, &progress.core).await
             }
             Operation::Stop { container, farewell, timeout } => {
@@ -298,7 +300,7 @@ impl Executor {
         // Fetching the image and the volumes may have taken long.
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
-        let _starting = self.mover.starts.begin().await;
+        let _starting = self.mover.starts.begin(&Vec::from_iter(needs.keys().cloned())).await;
         // Report before checking, so that a concurrent `down` either cancels this start or waits for it.
         progress.report(Phase::Running).await;
         check_assigned(&progress.core, &run.replica, run.generation).await?;

@@ -25,6 +25,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let folders = cluster.storage.folders();
         let has_folders = !folders.all().is_empty() || !folders.blocked().is_empty();
         cluster.core.pause_or_poll(POLL_INTERVAL, has_folders).await;
+        if let Err(error) = cluster.storage.recover_folders().await {
+            tracing::error!(%error, "cannot recover a mount point whose files were being replaced");
+        }
         cluster.update_folders().await;
     }
 }
@@ -91,12 +94,12 @@ impl Cluster {
         let is_ours = storage.folders().is_original(path);
         if is_ours {
             await_release(storage, path, Duration::ZERO).await?;
-            if storage.volume(path).await?.is_some() {
+            if let Some(found) = storage.volume(path).await? {
                 let (reason, at) = match &takeover {
                     Some(Takeover { at, .. }) => (Reason::Superseded, *at),
                     None => (Reason::Moved, self.core.now().wall),
                 };
-                set_folder_aside(storage, (path, path.into()), reason, at).await?;
+                set_folder_aside(storage, (path, found.folder), reason, at).await?;
             }
             storage.remove_volume(path).await?;
         }
@@ -128,7 +131,7 @@ impl Cluster {
             return Ok(());
         }
         let reason = if is_host_lost { Reason::HostLost } else { Reason::AppDown };
-        let part = (path, folder.name.clone().into());
+        let part = (path, self.storage.folders().copy_location(&folder.name).into());
         set_folder_aside(&self.storage, part, reason, self.core.now().wall).await?;
         Ok(self.storage.remove_volume(&folder.name).await?)
     }

@@ -157,12 +157,13 @@ impl Cluster {
                 obstacle = (!is_plain).then(|| "has a driver or driver options".to_owned());
                 folder = found.map(|found| found.folder);
             }
-            let target = volumes.join(name);
+            let mut target = volumes.join(name);
             self.storage
                 .on_folder(name, move |folders: &Folders, name| {
                     if is_path_name(name) {
                         obstacle =
                             if is_here { folders.obstacle(name) } else { folders.conflict(name) }?;
+                        target = folders.location(name)?.into();
                     }
                     Ok(Measurement { obstacle, ..measure(folder, &target, deadline)? })
                 })

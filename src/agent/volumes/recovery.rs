@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_sync::Pass;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::COPY_TIMEOUT;
 use super::missing::check_disk;
@@ -22,8 +21,9 @@ use muster_logic::volumes::aside::{APP, split};
 use muster_logic::volumes::uses::local_uses;
 use muster_model::{HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
+use muster_storage::folders::Folders;
 use muster_storage::start_gate::await_release;
-use muster_storage::{blocking, content, find, rename, sync_parents};
+use muster_storage::{content, find, rename};
 
 /// Maximum wait for the services to start again.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -189,13 +189,9 @@ impl Cluster {
             let (_, spare) = created.map_err(|failure| failure.reason)?;
             let new = content(volume, new).await.map_err(|failure| failure.reason)?;
             rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;
-            let exchange = move || {
-                renameat_with(CWD, &spare, CWD, &current, RenameFlags::EXCHANGE)?;
-                sync_parents([&spare, &current])
-            };
-            blocking(exchange)
-                .await
-                .map_err(|error| format!("cannot exchange folders: {error}"))?;
+            let exchange = move |folders: &Folders, _: &str| folders.exchange(&spare, &current);
+            let exchanged = storage.on_folder(volume, exchange).await;
+            exchanged.map_err(|error| format!("cannot replace {}", error.sentence()))?;
             storage.adopt(volume).await.map_err(|error| error.sentence())
         };
         let frozen = BTreeMap::from([(volume.to_owned(), Freeze::Everyone)]);

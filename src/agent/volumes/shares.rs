@@ -58,20 +58,20 @@ async fn remove_markers(core: &CoreHandle, storage: &Storage, app: AppName) -> R
     Ok(())
 }
 
-/// Like [`check_start`] and [`missing::check_start`], for an existing container.
+/// Like [`check_start`] and [`missing::check_start`], for an existing container. Returns the data that it needs.
 pub(crate) async fn check_restart(
     core: &CoreHandle,
     storage: &Storage,
     engine: &dyn Engine,
     id: &str,
-) -> Result<(), Failure> {
+) -> Result<missing::Needs, Failure> {
     let id = id.to_owned();
     let find = move |core: &Core| core.machine().seen().container(&id).cloned();
     match core.query(find).await.map_err(|error| Failure::from(error.message))? {
         Some(container) => {
             check_start(core, storage, &container.replica, container.generation).await?;
             let needs = missing::needs_of_container(core, engine, &container).await?;
-            missing::check_start(core, storage, &needs).await
+            missing::check_start(core, storage, &needs).await.map(|()| needs)
         }
         None => Err(Failure::from("its container no longer exists".to_owned())),
     }

@@ -168,9 +168,24 @@ pub fn arrivals(view: &ClusterView<'_>) -> Vec<(Move, Option<SocketAddr>)> {
             return Some((one, None));
         }
         let address = view.hosts.get(&one.from)?.facts.address;
-        one.is_released(view).then_some((one, Some(address)))
+        let all = arriving_with(view, &one.spec.name, &one.from);
+        all.iter().all(|one| one.is_released(view)).then_some((one, Some(address)))
     });
     ready.collect()
+}
+
+/// Returns the unfinished move of a volume to this host, and those of the data that has to stay with it. All of them need
+/// their final sync before any is installed: if the source died in between, no host would have the whole set.
+pub fn arriving_with(view: &ClusterView<'_>, volume: &str, from: &HostId) -> Vec<Move> {
+    let mut all = in_progress(view);
+    all.retain(|one| one.to == *view.me && one.from == *from);
+    let own = all.iter().find(|one| one.spec.name == volume);
+    let revision = own.and_then(|own| super::planned_revision(view, &own.app));
+    let Some(revision) = revision else { return Vec::new() };
+    let shared = sharing(revision, volume).map(|group| group.data);
+    let data = shared.or_else(|| Some(own_data_of(revision, volume)?.data)).unwrap_or_default();
+    all.retain(|one| one.spec.name == volume || data.iter().any(|it| it.name == one.spec.name));
+    all
 }
 
 impl Move {

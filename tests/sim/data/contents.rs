@@ -182,14 +182,43 @@ impl World {
         volume: &CreateVolume,
         from: &HostId,
     ) -> Result<(), Failure> {
+        let set = moves::arriving_with(&self.hosts[host].core().view(), &volume.spec.name, from);
+        let set = set.into_iter().map(|one| request(&one.app, &one.key, one.spec));
+        let set: BTreeMap<String, CreateVolume> =
+            set.chain([volume.clone()]).map(|one| (one.spec.name.clone(), one)).collect();
+        let mut copies = Vec::new();
+        for volume in set.values() {
+            copies.extend(self.final_sync(host, volume, from)?.map(|writes| (volume, writes)));
+        }
+        for (volume, _) in &copies {
+            self.commit_standby(host, StandbyEvent::Arrived(volume.spec.name.clone()))?;
+        }
+        for (volume, writes) in copies {
+            let name = &volume.spec.name;
+            if !self.contents.of(host, name).is_empty() {
+                return Err(format!("volume `{name}` is not empty").into());
+            }
+            self.fill(host, volume, writes)?;
+            self.delete_volume(host, &moves::incoming(name)).map_err(|error| failed(&error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the content of a volume that moves to a host, or `None` if it is already there.
+    fn final_sync(
+        &mut self,
+        host: usize,
+        volume: &CreateVolume,
+        from: &HostId,
+    ) -> Result<Option<Writes>, Failure> {
         let (name, incoming) = (&volume.spec.name, moves::incoming(&volume.spec.name));
         if self.has_volume(host, name) && !self.has_volume(host, &incoming) {
-            return Ok(());
+            return Ok(None);
         }
         let writes = self.read(host, from, name, true)?;
         let (source, to) = (self.index[from], self.hosts[host].id.clone());
         if !self.has_volume(host, &incoming) {
-            self.fill(host, &renamed(volume, incoming.clone()), Writes::new())?;
+            self.fill(host, &renamed(volume, incoming), Writes::new())?;
             self.observe(host);
         }
         let view = self.hosts[source].core().view();
@@ -206,12 +235,7 @@ impl World {
         if self.rng.below(3) == 0 || is_starting {
             return Err("the copy was interrupted".to_owned().into());
         }
-        self.commit_standby(host, StandbyEvent::Arrived(name.clone()))?;
-        if !self.contents.of(host, name).is_empty() {
-            return Err(format!("volume `{name}` is not empty").into());
-        }
-        self.fill(host, volume, writes)?;
-        self.delete_volume(host, &incoming).map(drop).map_err(|error| failed(&error))
+        Ok(Some(writes))
     }
 
     fn take_over(

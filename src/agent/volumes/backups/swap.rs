@@ -8,7 +8,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
@@ -16,6 +15,8 @@ use crate::handle::Agent;
 use muster_logic::core::{Event, Freeze};
 use muster_model::WallSeconds;
 use muster_storage::aside::{Reason, set_folder_aside};
+use muster_storage::folders::Folders;
+use muster_storage::mounts::is_mount_point;
 use muster_storage::temporary::{self, TempVolume};
 use muster_storage::{blocking, content};
 use muster_swarm::write_private;
@@ -195,7 +196,8 @@ impl Agent {
                 if *is_file { temporary.join(muster_sync::SINGLE_FILE) } else { temporary };
             pairs.push(Pair { volume, temporary, inode: *inode });
         }
-        let outcome = blocking(move || exchange_all(&pairs)).await;
+        let storage = self.storage.clone();
+        let outcome = blocking(move || exchange_all(storage.folders(), &pairs)).await;
         let outcome = outcome.map_err(|error| error.to_string())?;
         if outcome == Outcome::Done {
             for Entry { volume, .. } in &swap.volumes {
@@ -235,11 +237,16 @@ impl Agent {
 }
 
 /// Exchanges the folders that still have their previous files. If one fails, puts the previous files back in all.
-fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
+fn exchange_all(folders: &Folders, pairs: &[Pair]) -> io::Result<Outcome> {
+    let (mut mounted, mut plain) = (Vec::new(), Vec::new());
+    for pair in pairs {
+        if is_mount_point(&pair.volume)? { &mut mounted } else { &mut plain }.push(pair);
+    }
+    // Mount points come first, because their files are copied, which can run out of space.
     let exchange_where = |restored: fn(&Pair) -> &Path| -> io::Result<()> {
-        for pair in pairs {
+        for pair in mounted.iter().chain(&plain) {
             if inode(restored(pair))? == Some(pair.inode) {
-                renameat_with(CWD, &pair.volume, CWD, &pair.temporary, RenameFlags::EXCHANGE)?;
+                folders.exchange(&pair.volume, &pair.temporary)?;
             }
         }
         Ok(())
@@ -247,13 +254,20 @@ fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
     let outcome = match exchange_where(|pair| &pair.temporary) {
         Ok(()) => Outcome::Done,
         Err(error) => {
+            for pair in &mounted {
+                // No inode tells restored files in a mount point from others, so the only way is forward.
+                folders.check_settled(&pair.volume.to_string_lossy())?;
+                if inode(&pair.temporary)? != Some(pair.inode) {
+                    return Err(error);
+                }
+            }
             exchange_where(|pair| &pair.volume)?;
             Outcome::RolledBack(format!("cannot swap the volume folders: {error}"))
         }
     };
     // The names must be on disk before a container writes to a volume.
-    let folders = pairs.iter().flat_map(|pair| [pair.volume.parent(), pair.temporary.parent()]);
-    folders.flatten().try_for_each(|folder| File::open(folder)?.sync_all())?;
+    let parents = pairs.iter().flat_map(|pair| [pair.volume.parent(), pair.temporary.parent()]);
+    parents.flatten().try_for_each(|folder| File::open(folder)?.sync_all())?;
     Ok(outcome)
 }
 
@@ -267,7 +281,17 @@ fn inode(folder: &Path) -> io::Result<Option<u64>> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use muster_docker::fake::FakeEngine;
+    use muster_storage::Storage;
+
+    fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
+        let state = tempfile::tempdir().unwrap();
+        let storage = Storage::load(Arc::new(FakeEngine::default()), state.path());
+        super::exchange_all(storage.folders(), pairs)
+    }
 
     /// Returns two volumes with old data, and their temporary ones with new data.
     fn pairs(root: &Path) -> [Pair; 2] {

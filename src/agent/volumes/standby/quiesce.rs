@@ -148,7 +148,7 @@ impl Cluster {
         &self,
         volumes: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, String> {
-        let all = volumes.iter().map(|volume| self.engine.volume_writers(volume));
+        let all = volumes.iter().map(|volume| self.storage.volume_writers(volume));
         let all = try_join_all(all).await.map_err(|error: EngineError| error.sentence())?;
         Ok(all.into_iter().flatten().collect())
     }

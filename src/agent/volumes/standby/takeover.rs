@@ -1,5 +1,5 @@
-//! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is a rename
-//! on one file system, so volumes are complete at every moment, and the next attempt continues after a crash.
+//! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is atomic,
+//! so volumes are complete at every moment, and the next attempt continues after a crash.
 
 use crate::containers::observer::ObserverHandle;
 use crate::event_loop::core_handle::CoreHandle;
@@ -12,7 +12,7 @@ use muster_model::{AppName, is_path_name};
 use muster_storage::Storage;
 use muster_storage::aside::{self, Reason, make_room, set_folder_aside};
 use muster_storage::copies::{CopyLocation, volume_of};
-use muster_storage::{content, find, rename, request};
+use muster_storage::{content, find, request};
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
@@ -82,7 +82,7 @@ async fn execute(
         }
         let copy = content(&spec.name, copy).await?;
         storage.ensure_volume(&volume).await?;
-        rename(copy, find(storage, &spec.name).await?.folder).await?;
+        storage.rename(copy, find(storage, &spec.name).await?.folder).await?;
         storage.adopt(&spec.name).await?;
         tracing::info!(volume = spec.name, "the volume failed over to its copy on this host");
     }
