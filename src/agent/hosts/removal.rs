@@ -214,8 +214,15 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
 fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
     let name = &removal.name;
     if removal.liveness != Liveness::Dead {
-        return Err(ApiError::user(format!("host `{name}` is alive"))
-            .hint("stop muster on it first, or use `--force`, which also removes its containers"));
+        return Err(match volumes.first() {
+            Some(LostVolume { name: volume, .. }) => {
+                ApiError::user(format!("host `{name}` is alive, and holds the data for `{volume}`"))
+                    .hint(format!("move its data first: `muster node drain --with-volumes {name}`"))
+            }
+            None => ApiError::user(format!("host `{name}` is alive")).hint(
+                "stop muster on it first, or use `--force`, which also removes its containers",
+            ),
+        });
     }
     let standby =
         volumes.iter().find_map(|volume| Some((&volume.name, volume.standby_on.as_ref()?)));
@@ -223,7 +230,7 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         let message =
             format!("host `{name}` holds the data for `{volume}`, and `{host}` has a standby copy");
         return Err(ApiError::user(message)
-            .hint(format!("promote the copy first: `muster volume promote {volume}`")));
+            .hint(format!("fail over to its copies first: `muster volume promote {name}`")));
     }
     // Without any copy, a service would start with an empty volume, so name that one first.
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());

@@ -1,6 +1,9 @@
 //! Disks that are missing, late, full, wiped or rolled back. No service starts on other data than its own, and no good
 //! copy is lost.
 
+mod layouts;
+mod sets;
+
 use std::path::Path;
 
 use crate::support::{Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
@@ -196,13 +199,6 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
     sh(cluster, "h1", "cd photos && MUSTER down -v && rm -r data && MUSTER up").success();
     sh(cluster, "h1", "cd photos && MUSTER down && rm -r data && MUSTER down -v && MUSTER up")
         .success();
-
-    sh(cluster, "h1", "mkdir -p dataset/data").success();
-    cluster.control(&["disk", "h1", "/srv/dataset/data", "add"]);
-    let up = "cd dataset && cp ../photos/compose.yaml . && MUSTER up && MUSTER backup run";
-    sh(cluster, "h1", up).assert_exit(3, "it is a mount point");
-    let exclude = "MUSTER volume protect -y --off --exclude /srv/dataset/data && MUSTER backup run";
-    sh(cluster, "h1", exclude).success();
 }
 
 #[test]

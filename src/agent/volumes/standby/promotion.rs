@@ -165,8 +165,17 @@ fn prepare(
             .host
             .as_ref()
             .map_or("no live host has".to_owned(), |host| format!("host `{host}` does not have"));
-        ApiError::user(format!("{subject} a complete copy of volume `{name}`"))
-            .hint("run `muster volume ls` to see all copies")
+        let mut copies = view.state.standbys().flat_map(|(_, report)| report.copies.values());
+        let is_part = |copy: &StandbyCopy| {
+            copy.from == *from
+                && copy.volumes.len() < group.volumes.len()
+                && copy.volumes.iter().all(|volume| group.volumes.contains_key(volume))
+        };
+        let hint = match copies.any(is_part) {
+            true => "run `muster up -d`, so that services with a copy of their own can use it, and try again",
+            false => "run `muster volume ls` to see all copies",
+        };
+        ApiError::user(format!("{subject} a complete copy of volume `{name}`")).hint(hint)
     })?;
     let promoted = VolumePromoted {
         app: group.app.clone(),

@@ -67,6 +67,10 @@ pub(crate) async fn move_volume(
         let [sent, size] = [sent, size].map(show::decimal_bytes);
         printer.say(&format!("copied {sent} of {size} in {}", show::elapsed(time)));
     };
+    context.set_interrupt_hint(format!(
+        "the services stay where they are; host `{}` keeps its partial copy for the next attempt, until `muster volume prune`",
+        moving.to.name
+    ));
     moving.copy(args.replace, report).await?;
     let (request, preview) = moving.order().await?;
     submit::show_plan(&preview, context)?;

@@ -1,14 +1,18 @@
 //! `muster volume promote`.
 
+use std::collections::BTreeSet;
+
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::commands::backup::with_progress;
 use crate::deploy::volume_users::WaitArgs;
-use crate::errors::{CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::{show, terminal};
-use muster_api::PromoteVolume;
+use muster_api::client::{Client, ClientError};
+use muster_api::{PromoteVolume, Protect, ProtectedSet, VolumePromoted};
+use muster_model::Liveness;
 
-/// Fail over to the standby copy of a volume, or recover data that was set aside
+/// Fail over to the standby copies of a volume, app or host, or recover data that was set aside
 ///
 /// If the host or the disk of a volume has failed, its services start on the host with the standby copy. Changes since
 /// the last update of the copy are only on the failed disk. If that returns, its volume is kept under another name.
@@ -25,60 +29,160 @@ pub(super) struct PromoteArgs {
     yes: bool,
     #[command(flatten)]
     wait: WaitArgs,
-    /// Name or path, as `muster volume ls` shows it
+    /// Name or path, as `muster volume ls` shows it; or an app or a failed host, for all of its data
     #[arg(value_parser = super::data_name)]
     volume: String,
     /// Host with the copy [default: the one with the newest copy]
     host: Option<String>,
 }
 
+/// The previews of the promotions, and why other data of the same app or host cannot fail over.
+#[derive(Default)]
+struct Selection {
+    found: Vec<VolumePromoted>,
+    refused: Vec<CliError>,
+    /// Whether an app or a host was named. Its JSON is a list.
+    is_list: bool,
+}
+
 pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let client = context.client();
     let volume = super::resolve(args.volume, project, context).await?;
     let preview = PromoteVolume { volume, host: args.host, dry_run: true };
-    let found = client.promote_volume(&preview).await?;
-    if args.dry_run && context.json {
-        return context.finish_with_json(&found);
-    }
-    let names = show::quoted_list(&found.volumes);
-    let is_standby = found.volumes.contains(&found.volume);
-    let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
-    let data = match is_standby {
-        true => format!("the copy from {time}, which is {age} old"),
-        false => format!("the data that host `{}` set aside at {time}", found.from),
+    let Selection { found, mut refused, is_list } = select(&preview, &context.client()).await?;
+    let print_json = |all: &[VolumePromoted]| match all {
+        [one] if !is_list => context.print_if_json(one),
+        all => context.print_if_json(&all),
     };
-    let message = format!("{names} will continue on host `{}` with {data}", found.host);
     if args.dry_run {
-        context.printer.data(&message)?;
-        return Ok(Outcome::Done);
+        print_json(&found)?;
+        let mut shown = found.iter().filter(|_| !context.json);
+        shown.try_for_each(|one| context.printer.data(&describe(one)))?;
+        return outcome(refused);
     }
-    context.printer.say(&message);
-    let from = &found.from;
-    context.printer.say(&match is_standby {
-        true => format!(
-            "later changes are only on host `{from}`; make sure that it is off, or cut off from all clients"
-        ),
-        false => "its current data will be set aside for 7 days".to_owned(),
-    });
+    if found.is_empty() {
+        return outcome(refused);
+    }
+    found.iter().for_each(|one| context.printer.say(&describe(one)));
+    if !refused.is_empty() {
+        let sets = show::count(refused.len(), "other set");
+        context.printer.warn(&format!("{sets} of volumes cannot fail over, and will keep waiting"));
+    }
+    let (sources, is_recovery) =
+        (BTreeSet::from_iter(found.iter().map(|one| &one.from)), !found.iter().all(is_standby));
+    for from in sources {
+        context.printer.say(&match is_recovery {
+            false => format!(
+                "later changes are only on host `{from}`; make sure that it is off, or cut off from all clients"
+            ),
+            true => "its current data will be set aside for 7 days".to_owned(),
+        });
+    }
     terminal::confirm(args.yes, &context.printer).await?;
-    context.set_interrupt_hint(match is_standby {
-        true => "the volume may already be active on the other host; run `muster ps`",
-        false => "the recovery is still running; `muster volume ls` shows its result",
+    context.set_interrupt_hint(match is_recovery {
+        false => "the volume may already be active on the other host; run `muster ps`",
+        true => "the recovery is still running; `muster volume ls` shows its result",
     });
-    // Exactly what was shown, even if another copy is newer by now.
-    let host = Some(if is_standby { found.host } else { found.from });
-    let request = PromoteVolume { dry_run: false, host, ..preview };
-    let promoted = match is_standby {
+    let mut promoted = Vec::new();
+    for one in &found {
+        match promote(one, context).await {
+            Ok(one) => promoted.push(one),
+            Err(error) if is_list => refused.push(error),
+            Err(error) => return Err(error),
+        }
+    }
+    print_json(&promoted)?;
+    for VolumePromoted { app, host, .. } in &promoted {
+        let subject =
+            if is_list { format!("the data of `{app}`") } else { "the volume".to_owned() };
+        context.printer.say(&format!("{subject} is now active on host `{host}`"));
+    }
+    for one in &promoted {
+        let volumes = one.volumes.iter().map(|volume| (volume, &one.host));
+        let from = (!is_recovery).then_some(one.from.as_str());
+        refused.extend(args.wait.until_running(&one.app, volumes, from, context).await.err());
+    }
+    outcome(refused)
+}
+
+/// Previews the promotion of a volume, or else those of the app or host with that name.
+async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, CliError> {
+    let error = match client.promote_volume(preview).await {
+        Ok(found) => return Ok(Selection { found: vec![found], ..Selection::default() }),
+        Err(error @ ClientError::Refused(_)) => error,
+        Err(error) => return Err(error.into()),
+    };
+    let name = &preview.volume;
+    // Older agents cannot list the sets.
+    let Ok(plan) = client.protect(&Protect { dry_run: true, ..Protect::default() }).await else {
+        return Err(error.into());
+    };
+    let has_app = |set: &ProtectedSet| set.apps.iter().any(|app| app.as_str() == name);
+    let sets = Vec::from_iter(plan.sets.iter().filter(|set| has_app(set) || set.host == *name));
+    if sets.is_empty() || plan.sets.iter().flat_map(|set| &set.data).any(|it| it.name == *name) {
+        return Err(error.into());
+    }
+    if !sets.iter().all(|set| has_app(set)) && !sets.iter().all(|set| set.host == *name) {
+        return Err(CliError::user(format!("`{name}` is both an app and a host"))
+            .hint("name a volume, as `muster volume ls` shows it"));
+    }
+    let (nodes, mut selection) =
+        (client.nodes().await?, Selection { is_list: true, ..Selection::default() });
+    let all = client.volumes().await?;
+    for set in sets {
+        let mut data = set.data.iter().filter(|data| data.included != Some(false));
+        let Some(first) = data.clone().next() else { continue };
+        let is_dead = nodes.iter().any(|it| it.name == set.host && it.liveness != Liveness::Alive);
+        let listed = all.hosts.iter().filter(|it| it.host == set.host).flat_map(|it| &it.volumes);
+        // Data in use only has a description if it is missing.
+        let missing = Vec::from_iter(listed.filter(|view| view.about.is_some()));
+        let has_failed =
+            is_dead || data.any(|data| missing.iter().any(|view| view.volume.name == data.name));
+        let request = PromoteVolume { volume: first.name.clone(), ..preview.clone() };
+        match client.promote_volume(&request).await {
+            Ok(found) => selection.found.push(found),
+            Err(error) if has_failed => selection.refused.push(error.into()),
+            Err(ClientError::Refused(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if selection.found.is_empty() && selection.refused.is_empty() {
+        return Err(CliError::user(format!("no data of `{name}` is on a failed host or disk"))
+            .hint(
+                "move data with `muster volume mv`, or with `muster node drain --with-volumes`",
+            ));
+    }
+    Ok(selection)
+}
+
+/// Promotes exactly what was shown, even if another copy is newer by now.
+async fn promote(found: &VolumePromoted, context: &Context) -> Result<VolumePromoted, CliError> {
+    let host = if is_standby(found) { &found.host } else { &found.from };
+    let request =
+        PromoteVolume { volume: found.volume.clone(), host: Some(host.clone()), dry_run: false };
+    let client = context.client();
+    Ok(match is_standby(found) {
         true => client.promote_volume(&request).await?,
         // It may have to wait for a backup.
         false => with_progress(context, client.promote_volume(&request)).await?,
+    })
+}
+
+/// Returns false for data that was set aside.
+fn is_standby(found: &VolumePromoted) -> bool {
+    found.volumes.contains(&found.volume)
+}
+
+fn describe(found: &VolumePromoted) -> String {
+    let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
+    let data = match is_standby(found) {
+        true => format!("the copy from {time}, which is {age} old"),
+        false => format!("the data that host `{}` set aside at {time}", found.from),
     };
-    context.print_if_json(&promoted)?;
-    let (app, host) = (&promoted.app, &promoted.host);
-    context.printer.say(&format!("the volume is now active on host `{host}`"));
-    let volumes = promoted.volumes.iter().map(|volume| (volume, host));
-    let from = is_standby.then_some(promoted.from.as_str());
-    args.wait.until_running(app, volumes, from, context).await?;
-    Ok(Outcome::Done)
+    let names = show::quoted_list(&found.volumes);
+    format!("{names} will continue on host `{}` with {data}", found.host)
+}
+
+fn outcome(errors: Vec<CliError>) -> CliResult {
+    if errors.is_empty() { Ok(Outcome::Done) } else { Err(CliError::all(errors)) }
 }

@@ -1,0 +1,67 @@
+//! Folders that are mount points, like ZFS datasets, or symbolic links to another disk.
+
+use super::*;
+
+const DATASET: &str = "/srv/pool/dataset/data";
+
+/// Backs an app on h1 up, restores it, moves it to h2, and lets it fail back.
+fn protect_and_move(cluster: &Cluster, app: &App<'_>) {
+    let (name, nas) = (app.name, cluster.folder("backups"));
+    let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
+    cluster.shell("h1", &nas, set).success();
+    weaken_key(cluster, &nas, "nas");
+    sh(cluster, "h1", "MUSTER backup run").success();
+    app.write("h1", "two");
+    sh(cluster, "h1", &format!("MUSTER restore -y {name}")).success();
+    app.assert_runs("h1", "one");
+    let aside = format!("pool/{name}/data.old-*");
+    sh(cluster, "h1", &format!("MUSTER volume promote -y {aside}")).success();
+    app.assert_runs("h1", "one two");
+
+    sh(cluster, "h1", &format!("MUSTER volume mv pool/{name}/data h2")).success();
+    app.assert_runs("h2", "one two");
+    app.write("h2", "three");
+    sh(cluster, "h1", "MUSTER volume protect -y --every 10s").success();
+    app.await_copy("h1", "three");
+    cluster.control(&["kill", "h2"]);
+    cluster.await_alive("h1", 1);
+    await_output(cluster, "h1", &format!("MUSTER volume promote -y {name} && echo done"), "done");
+    app.assert_runs("h1", "one three two");
+    cluster.boot("h2");
+    await_output(cluster, "h2", &format!("cat {aside}/three"), "three");
+    app.await_copy("h2", "three");
+}
+
+#[test]
+fn mount_point_is_backed_up_moved_and_taken_over() {
+    let cluster = &with_disks(2, &["busybox:1", RESTIC]);
+    for host in ["h1", "h2"] {
+        cluster.control(&["disk", host, DATASET, "add"]);
+    }
+    sh(cluster, "h1", &format!("rmdir {DATASET}/lost+found && chown 70 {DATASET}")).success();
+    let app = App::start(cluster, "dataset", "./data:/data", "");
+    protect_and_move(cluster, &app);
+    let describe = format!("mountpoint -q {DATASET} && stat -c %u {DATASET} && ls -A {DATASET}");
+    assert_eq!(sh(cluster, "h1", &describe).success(), "70\none\nthree\ntwo");
+    assert_eq!(sh(cluster, "h2", &describe).success(), "0");
+
+    cluster.control(&["disk", "h1", &format!("{DATASET}/inner"), "add"]);
+    await_output(cluster, "h1", "MUSTER backup run 2>&1", "contains the mount point");
+}
+
+#[test]
+fn link_is_backed_up_moved_and_taken_over_on_the_disk_of_its_target() {
+    let cluster = &with_disks(2, &["busybox:1", RESTIC]);
+    for host in ["h1", "h2"] {
+        cluster.control(&["disk", host, "/srv/large", "add"]);
+        let link = "mkdir -p pool/linked large/photos && ln -s /srv/large/photos pool/linked/data";
+        sh(cluster, host, link).success();
+    }
+    let app = App::start(cluster, "linked", "./data:/data", "");
+    protect_and_move(cluster, &app);
+    assert_eq!(sh(cluster, "h1", "ls large/photos | xargs").success(), "one three two");
+    assert_eq!(sh(cluster, "h2", "readlink large/photos").success(), "/proc/muster/moved-to-h1");
+    for host in ["h1", "h2"] {
+        assert_eq!(sh(cluster, host, "find pool -name one").success(), "");
+    }
+}
