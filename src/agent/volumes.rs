@@ -158,7 +158,8 @@ impl Mover {
         }
         let copied = Arc::new(Copied::default());
         let folder = self.create_incoming(volume).await?;
-        self.copy((name, folder), from, Pass::Early, &copied).await?;
+        self.copy((name, folder.clone()), from, Pass::Early, &copied).await?;
+        self.storage.check_room(name, move || disk_usage(&folder).bytes).await?;
         Ok(copied)
     }
 
@@ -227,6 +228,9 @@ impl Mover {
         for volume in set.values() {
             let copy = self.final_sync(volume, from, progress).await?;
             copies.extend(copy.map(|folder| (volume, folder)));
+        }
+        for (volume, folder) in copies.iter().cloned() {
+            self.storage.check_room(&volume.spec.name, move || disk_usage(&folder).bytes).await?;
         }
         for (volume, _) in &copies {
             // First, so that no two hosts ever name each other for a complete volume.

@@ -129,11 +129,11 @@ async fn move_content_aside(
     }
 }
 
-/// Returns true if a folder has no entries, or does not exist.
+/// Returns true if a folder does not exist, or has nothing but an empty `lost+found`.
 pub async fn is_empty(folder: &Path) -> Result<bool, Failure> {
-    let first = async { tokio::fs::read_dir(folder).await?.next_entry().await };
-    match first.await {
-        Ok(entry) => Ok(entry.is_none()),
+    let path = folder.to_owned();
+    match disk::blocking(move || disk::is_blank(&path)).await {
+        Ok(is_blank) => Ok(is_blank),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
         Err(error) => Err(format!("cannot read `{}`: {error}", folder.display()).into()),

@@ -46,10 +46,9 @@ pub async fn rename(from: PathBuf, to: PathBuf) -> Result<(), Failure> {
 
 /// Like [`rename`], but blocks.
 pub(crate) fn replace_empty(from: &Path, to: &Path) -> io::Result<()> {
+    clear_blank(to)?;
     if !from.symlink_metadata()?.is_dir() {
         fs::remove_dir(to)?;
-    } else if is_blank(to).unwrap_or(false) {
-        if_exists(fs::remove_dir(to.join(LOST_AND_FOUND)))?;
     }
     fs::rename(from, to)?;
     sync_parent(from).and_then(|()| sync_parent(to))
@@ -70,6 +69,14 @@ pub(crate) fn is_blank(folder: &Path) -> io::Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Makes a blank folder empty. Leaves anything else alone.
+pub(crate) fn clear_blank(folder: &Path) -> io::Result<()> {
+    if if_exists(is_blank(folder))? == Some(true) {
+        if_exists(fs::remove_dir(folder.join(LOST_AND_FOUND)))?;
+    }
+    Ok(())
 }
 
 /// Removes the cache that a copy into a folder has left beside it.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::links::{exists, remove_marker};
 use self::links::{follow, is_link, marker, resolve_parents, set_marker};
-use crate::disk::{is_blank, lock, remove_index, sync_parent};
+use crate::disk::{clear_blank, is_blank, lock, remove_index, sync_parent};
 use crate::identity::Absence;
 use crate::known_data::KnownData;
 use crate::mounts::{MOUNT_TABLE, is_mount_point, mount_points, share};
@@ -32,6 +32,8 @@ use muster_swarm::write_private;
 use muster_sync::if_exists;
 
 const FILE: &str = "folders.json";
+/// Why data cannot be put at a path that has other files.
+pub const ALREADY_EXISTS: &str = "already exists";
 /// Why a copy cannot be used.
 const IS_LINK: &str = "is a symbolic link";
 /// Mode of new folders. The permissions of the original's parents are unknown here.
@@ -132,7 +134,7 @@ impl Folders {
         }
         self.check_settled(path)?;
         let is_taken = exists(path)? && (!Path::new(path).is_dir() || !is_blank(path.as_ref())?);
-        Ok(is_taken.then(|| "already exists".to_owned()))
+        Ok(is_taken.then(|| ALREADY_EXISTS.to_owned()))
     }
 
     /// Returns why nothing may be written at a path: it would go to the system's disk, and be hidden later.
@@ -197,7 +199,7 @@ impl Folders {
         if self.has(path)? && exists(&location)? {
             match (self.is_original(path), folder.is_dir()) {
                 (true, true) if is_mount_point(folder)? && is_blank(folder)? => Ok(()),
-                (true, _) => fs::remove_dir(folder),
+                (true, _) => clear_blank(folder).and_then(|()| fs::remove_dir(folder)),
                 (false, true) => {
                     muster_sync::empty_folder(folder).and_then(|()| fs::remove_dir(folder))
                 }

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use crate::disk::lock;
 use crate::folders::Folders;
-use crate::mounts::is_mount_point;
 use crate::storage::Storage;
 use muster_model::{is_path_name, is_within};
 
@@ -80,8 +79,10 @@ impl StartGate {
     ) -> Result<Blocked<'_>, String> {
         let mut is_slow = false;
         for path in volumes.iter().filter(|name| is_path_name(name)) {
-            let check = |all: &Folders, path: &str| is_mount_point(all.location(path)?.as_ref());
-            is_slow |= storage.on_folder(path, check).await.map_err(|error| error.sentence())?;
+            is_slow |= storage
+                .on_folder(path, Folders::is_mount_point)
+                .await
+                .map_err(|error| error.sentence())?;
         }
         loop {
             await_all(storage, volumes, STOP_TIMEOUT).await?;

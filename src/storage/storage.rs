@@ -159,6 +159,22 @@ impl Storage {
         blocking(move || folders.rename(&from, &to)).await.map_err(|error| write_failure(&error))
     }
 
+    /// Fails if data of another host will not fit into its place. That only happens with a mount point, because its copies
+    /// are on another file system. `size` may block.
+    pub async fn check_room(
+        &self,
+        name: &str,
+        size: impl FnOnce() -> u64 + Send + 'static,
+    ) -> Result<(), Failure> {
+        if is_path_name(name) {
+            let (folders, path) = (Arc::clone(&self.folders), name.to_owned());
+            blocking(move || folders.check_room(&path, size))
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
     /// Undoes or completes a replacement of the files in a mount point that a crash has interrupted.
     pub async fn recover_folders(&self) -> io::Result<()> {
         let folders = Arc::clone(&self.folders);

@@ -132,7 +132,7 @@ impl Swaps {
         let beside = space_of(parent)?;
         let room = beside.free.saturating_sub(beside.low_watermark()).max(BLANK_SIZE_MAX);
         let saved = self.check_room(mount, parent, room)?;
-        self.check_room(other, mount, space_of(mount)?.free.saturating_add(saved))?;
+        check_fit(mount, disk_usage(other).bytes.saturating_sub(saved))?;
         let marks = [Mark::read(mount)?, Mark::read(parent)?];
         let swap = Swap { other: other.to_owned(), marks, stage: Stage::Saving };
         self.store(mount, Some(&swap)).map(|()| swap)
@@ -225,6 +225,19 @@ impl Swap {
 fn busy(mount: &Path) -> io::Error {
     let message = format!("the files in `{}` are being replaced", mount.display());
     io::Error::new(io::ErrorKind::ResourceBusy, message)
+}
+
+/// Fails if a mount point has no room for this many more bytes.
+pub(crate) fn check_fit(mount: &Path, size: u64) -> io::Result<()> {
+    let free = space_of(mount)?.free;
+    if size <= free {
+        return Ok(());
+    }
+    let (mount, [size, free]) = (mount.display(), [size, free].map(|bytes| bytes / 1_000_000));
+    let message = format!(
+        "the data needs {size} MB, but the mount point `{mount}` only has {free} MB free; enlarge or unmount it"
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }
 
 fn space_of(path: &Path) -> io::Result<Space> {

@@ -195,9 +195,12 @@ impl<'a> VolumeMove<'a> {
             )));
         }
         // Hosts bring their folders up to date before they list them.
-        self.api.volumes().await?;
+        let all = self.api.volumes().await?;
+        let mut left =
+            all.hosts.iter().filter(|one| one.host == *from).flat_map(|one| &one.volumes);
+        let place = if left.any(|view| view.volume.name == volume) { "" } else { ".old-…" };
         Ok(Some(format!(
-            "host `{from}` keeps the old copy as `{volume}.old-…` until you remove it"
+            "host `{from}` keeps the old copy as `{volume}{place}` until you remove it"
         )))
     }
 }

@@ -12,7 +12,7 @@ use muster_logic::plan::load_of_others;
 use muster_logic::volumes::protection::{Proposal, Survey};
 use muster_logic::volumes::uses::is_current_here;
 use muster_model::{AppName, Deployment, HostId, ReplicaId, ServiceName, VolumeSpec, is_path_name};
-use muster_storage::folders::Folders;
+use muster_storage::folders::{ALREADY_EXISTS, Folders};
 
 impl Agent {
     /// Copies a volume to this host.
@@ -61,7 +61,10 @@ impl Agent {
                     "`{path}` {reason} on host `{}`",
                     cluster.settings.name
                 ))
-                .hint("free that path: muster never overwrites one that it did not create"));
+                .hint(match reason == ALREADY_EXISTS {
+                    true => "rename or remove what is there: muster never overwrites it",
+                    false => "repair that path there, or choose another host",
+                }));
             }
         }
         let volume = volume.ok_or_else(|| {

@@ -10,9 +10,10 @@ use muster_logic::core::Core;
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::handover;
 use muster_logic::volumes::moves::{self, Move};
-use muster_model::Intent;
-use muster_storage::aside::{Reason, is_empty, set_folder_aside};
+use muster_model::{Intent, is_path_name};
+use muster_storage::aside::{Reason, is_empty, set_aside, set_folder_aside};
 use muster_storage::find;
+use muster_storage::folders::Folders;
 
 /// How often this host looks for moves that it can complete.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,9 +70,14 @@ impl Cluster {
             if (&volume.app, &volume.key) != (&copy.app, &copy.key) {
                 return Ok(());
             }
-            // The agent died around the rename. An empty volume must not count as the complete one.
+            // The install has failed or was interrupted. What is in its place must not count as the data.
+            let is_installed = is_empty(&find(storage, &copy.name).await?.folder).await?;
             if is_empty(&find(storage, name).await?.folder).await? {
                 storage.remove_volume(name).await?;
+            } else if !is_installed && is_path_name(name) {
+                storage.on_folder(name, Folders::release).await?;
+            } else if !is_installed {
+                set_aside(storage, name, Reason::Incomplete, self.core.now().wall).await?;
             }
         }
         storage.remove_volume(&copy.name).await?;

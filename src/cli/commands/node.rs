@@ -143,9 +143,9 @@ async fn apply(
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut plan = client.plan_host(&change).await?;
-    let mut early_moves = Vec::new();
+    let (mut targets, mut early_moves) = Default::default();
     if with_volumes {
-        volumes::add_moves(&mut plan);
+        targets = volumes::add_moves(&mut plan);
         early_moves = volumes::anonymous_moves(&mut plan, how.timeout, &client).await?;
     }
     drain::warn_of_lost_data(&plan, context);
@@ -174,7 +174,7 @@ async fn apply(
         return finish(ChangeOutput { changed, end: None }, with_volumes, context);
     }
     if with_volumes {
-        volumes::move_all(host, how.timeout, &client, context).await?;
+        volumes::move_all(host, &targets, how.timeout, &client, context).await?;
     }
     let end = drain::follow(context, &client, &plan, change.availability, how.timeout).await?;
     finish(ChangeOutput { changed, end: Some(end) }, with_volumes, context)

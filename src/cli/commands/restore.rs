@@ -31,7 +31,7 @@ pub(crate) struct RestoreArgs {
     at: Option<String>,
     /// Only this volume or path
     #[arg(long, value_name = "VOLUME")]
-    volume: Option<String>,
+    volume: Vec<String>,
     /// Only backups that this host has made
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
@@ -52,7 +52,11 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
         None => load::app_name(&global.merge(args.project))?.to_string(),
     };
     let client = context.client();
-    let volume = match args.volume {
+    if args.volume.len() > 1 {
+        return Err(CliError::user("`--volume` takes a single volume or path")
+            .hint("leave it out to restore all data of the app from one moment"));
+    }
+    let volume = match args.volume.into_iter().next() {
         Some(name) => Some(resolve(&app, name, &client).await?),
         None => None,
     };

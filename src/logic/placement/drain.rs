@@ -1,6 +1,7 @@
 //! Determines which replicas will leave a drained host, where they will probably go, and which ones have to stay and
 //! why. Predicts the following plans without making them.
 
+use super::peers::are_peers;
 use super::schedule::{self, Request};
 pub use crate::deprecated::drain::*;
 use crate::plan::load_of_others;
@@ -45,6 +46,8 @@ pub fn drain_outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, 
     for (app, plan) in &view.plans {
         let Some(revision) = view.state.winner(app) else { continue };
         let targets = targets_of(view.state, revision, plan);
+        // The data of an app stays on one host where it fits.
+        let mut data_target = None;
         for assignment in plan.assignments.iter().filter(|a| a.host == *host && !a.outgoing) {
             let replica = &assignment.replica;
             let Some(target) = targets.get(&replica.service) else { continue };
@@ -59,9 +62,18 @@ pub fn drain_outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, 
             }
             load.remove(host, replica, deployment, &assignment.devices);
             let request = Request { replica, deployment, pinned: None, current: Some(host) };
-            let placed = schedule::place(request, view, &load);
+            let mut placed = schedule::place(request, view, &load);
             let data = data_of_replica(target.revision, &plan.pins, deployment, replica.index);
             let data = data.into_iter().next();
+            let mut services = revision.deployments.keys();
+            if data.is_some()
+                && !revision.has_replica_data(deployment)
+                && !services.any(|other| are_peers(revision, &replica.service, other))
+            {
+                let fits = |to: &&HostId| schedule::fits(request, to, &view.hosts[to], &load);
+                placed = data_target.filter(fits).map_or(placed, Ok);
+                data_target = data_target.or(placed.as_ref().ok().copied());
+            }
             let to = match &placed {
                 Ok(to) if data.is_none() => *to,
                 Ok(_) | Err(_) => host,

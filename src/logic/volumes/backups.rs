@@ -21,7 +21,7 @@ use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Deployment, Generation, Hook, Intent, MountSource, NotBackedUp, Phase,
     Plan, Reach, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec,
-    placeholders,
+    is_within, placeholders,
 };
 
 /// The volumes to back up, and data of the same apps that is left out.
@@ -88,6 +88,7 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
             finder.visit_app(view, plan, revision);
         }
     }
+    finder.tie_apps(view);
     let mut work = finder.finish(apps);
     for source in work.groups.iter_mut().flat_map(|group| &mut group.volumes) {
         source.in_transit = is_in_transit(view, &source.name);
@@ -119,6 +120,12 @@ struct VolumeUse {
     readers: BTreeSet<String>,
     busy: Option<ReplicaId>,
     members: BTreeSet<ReplicaId>,
+}
+
+impl VolumeUse {
+    fn needs_stop(&self) -> bool {
+        self.is_written && self.rules.stop.unwrap_or(self.stops)
+    }
 }
 
 #[derive(Default)]
@@ -301,6 +308,25 @@ impl Finder {
         self.excluded.insert(NotBackedUp { app: app.clone(), data, reason });
     }
 
+    /// Ties the volumes of an app for which services stop, so that they are from one moment. Those whose backup is bound to
+    /// fail must not fail the others, and those of single replicas stop together with other hosts instead.
+    fn tie_apps(&mut self, view: &ClusterView<'_>) {
+        let missing = view.hosts.get(view.me).map(|host| &host.facts.missing_data);
+        let missing = Vec::from_iter(missing.into_iter().flat_map(BTreeMap::keys));
+        let mut by_app: BTreeMap<&AppName, BTreeSet<String>> = BTreeMap::new();
+        for (name, found) in &self.volumes {
+            let fails =
+                missing.iter().any(|path| is_within(path, name)) || is_in_transit(view, name);
+            if found.needs_stop() && found.members.is_empty() && !fails {
+                found
+                    .apps
+                    .iter()
+                    .for_each(|app| _ = by_app.entry(app).or_default().insert(name.clone()));
+            }
+        }
+        self.groups.extend(by_app.into_values());
+    }
+
     fn finish(mut self, apps: &BTreeSet<AppName>) -> Work {
         let is_asked = |app: &AppName| apps.is_empty() || apps.contains(app);
         self.excluded.retain(|up| is_asked(&up.app));
@@ -325,7 +351,7 @@ impl Finder {
                 let Some(found) = self.volumes.get(&name) else { continue };
                 let may_stop = found.rules.stop != Some(false);
                 group.busy = group.busy.or_else(|| found.busy.clone().filter(|_| may_stop));
-                let stops = found.is_written && found.rules.stop.unwrap_or(found.stops);
+                let stops = found.needs_stop();
                 group.members.extend(found.members.iter().filter(|_| stops).cloned());
                 group.volumes.push(Source {
                     apps: found.apps.clone(),

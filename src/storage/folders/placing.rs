@@ -10,6 +10,7 @@ use super::Folders;
 use super::links::resolve_parents;
 use crate::disk::{is_blank, sync_parent};
 use crate::mounts::is_mount_point;
+use crate::swaps::check_fit;
 
 impl Folders {
     /// Puts a folder or file in the place of an empty folder. Replaces nothing else. A mount point stays, and is empty if it
@@ -36,6 +37,16 @@ impl Folders {
         }
         renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?;
         sync_parent(one).and_then(|()| sync_parent(other))
+    }
+
+    /// Fails if a path leads to a mount point with less free space than `size` returns.
+    pub(crate) fn check_room(&self, path: &str, size: impl FnOnce() -> u64) -> io::Result<()> {
+        if self.is_mount_point(path)? { check_fit(path.as_ref(), size()) } else { Ok(()) }
+    }
+
+    /// Returns true if a path leads to a mount point.
+    pub(crate) fn is_mount_point(&self, path: &str) -> io::Result<bool> {
+        is_mount_point(self.location(path)?.as_ref())
     }
 
     /// Undoes or completes what a crash has interrupted in a mount point.

@@ -16,6 +16,8 @@ struct Part<'a> {
     name: String,
     host: &'a HostId,
     services: BTreeSet<ServiceName>,
+    /// Bytes in its standby copy, and its number of volumes and folders. The larger part should stay.
+    weight: (u64, usize),
 }
 
 /// Returns the impact on an app that has some of its data on the failed host. Omits data that is spread on purpose.
@@ -25,9 +27,12 @@ pub(super) fn impact(outage: &Outage<'_>) -> Option<Impact> {
         return None;
     }
     let parts = parts(outage);
-    let mut counts: BTreeMap<&HostId, usize> = BTreeMap::new();
-    parts.iter().for_each(|part| *counts.entry(part.host).or_default() += 1);
-    if counts.len() < 2 || !counts.contains_key(host) {
+    let mut weights: BTreeMap<&HostId, (u64, usize)> = BTreeMap::new();
+    for Part { host, weight: (size, count), .. } in &parts {
+        let total = weights.entry(host).or_default();
+        *total = (total.0 + size, total.1 + count);
+    }
+    if weights.len() < 2 || !weights.contains_key(host) {
         return None;
     }
     let fits_all = |to: &&HostId| {
@@ -35,11 +40,11 @@ pub(super) fn impact(outage: &Outage<'_>) -> Option<Impact> {
         let mut deployments = services.filter_map(|service| revision.deployment(service));
         deployments.all(|deployment| unfit(deployment, to, &view.hosts[to]).is_none())
     };
-    let to = counts.keys().copied().filter(fits_all).max_by_key(|to| counts[to])?;
+    let to = weights.keys().copied().filter(fits_all).max_by_key(|to| weights[to])?;
     let moves = parts.iter().filter(|part| part.host != to);
     let moves =
         moves.map(|part| format!("`muster volume mv {} {}`", part.name, view.host_name(to)));
-    let others = counts.keys().filter(|other| **other != host);
+    let others = weights.keys().filter(|other| **other != host);
     let others = Vec::from_iter(others.map(|other| view.host_name(other))).join("`, `");
     let detail = format!(
         "the app also has data on `{others}`, which a copy or backup of this part will not match"
@@ -60,13 +65,17 @@ fn parts<'a>(outage: &Outage<'a>) -> Vec<Part<'a>> {
     let pinned: BTreeSet<&HostId> = before.pins.values().chain([&revision.origin.host]).collect();
     for host in pinned.into_iter().filter(|host| view.hosts.contains_key(host)) {
         for name in current_on(view, before, host) {
-            if seen.contains(&name) || !view.has_volume(host, &name) {
+            if seen.contains(&name) {
                 continue;
             }
             let Some(group) = sharing(revision, &name) else { continue };
+            let copies = view.state.standbys().flat_map(|(_, report)| report.copies.values());
+            let size =
+                copies.filter(|copy| copy.volumes.contains(&name)).map(|copy| copy.size).max();
+            let weight = (size.unwrap_or_default(), group.data.len());
             seen.extend(group.data.into_iter().map(|data| data.name));
             if !group.services.iter().any(is_apart) {
-                parts.push(Part { name, host, services: group.services });
+                parts.push(Part { name, host, services: group.services, weight });
             }
         }
     }

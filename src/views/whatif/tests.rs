@@ -167,10 +167,8 @@ fn spread_app_is_named_with_the_move_that_joins_it() {
             one.placement.constraints.extend(Some(here).filter(|_| index == 1 || is_constrained));
             one
         };
-        let mut cluster =
+        let cluster =
             Cluster::running(3, revision(1, &[("db", on(1, "rows")), (other, on(2, "files"))]));
-        cluster.add_volume(1, "shop_rows");
-        cluster.add_volume(2, "shop_files");
         assert!(!prediction(&cluster, 3).summary.contains("spread"));
         let Prediction { summary, impacts, .. } = prediction(&cluster, 1);
         let remedy = impacts.into_iter().find(|impact| impact.subject == "shop");

@@ -7,6 +7,7 @@ use crate::support::{
     Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, repository_file, wait_for,
 };
 use crate::volumes::moves::DATABASE;
+use crate::volumes::moves::interrupt_install;
 use crate::volumes::snapshots::{RESTIC, weaken_key};
 
 /// Every kind of local data.
@@ -521,7 +522,7 @@ fn move_that_a_follower_has_resumed_does_not_block_the_next_one() {
     // A volume cannot leave its host while a container uses it.
     run("docker run -d --name reader -v shop_data:/data busybox:1 sleep 1d").success();
     run("MUSTER volume mv --timeout 1s shop_data h2");
-    wait_for("a part has arrived", LONG_TIMEOUT, || has_arrived("blog_data"));
+    interrupt_install(&cluster, ["h1", "h2"], ["blog_data", "shop_data"]);
     let has_order =
         |app: &&str| run(&format!("MUSTER history {app}")).success().contains("volume mv");
     let leader =

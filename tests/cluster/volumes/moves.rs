@@ -96,6 +96,31 @@ fn database_move_keeps_all_acknowledged_writes() {
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
 }
 
+/// Leaves a move as if its target had crashed between two installs: `arrived` is there, and `blocked` is not. The container
+/// `reader` on the source has to be using `blocked`, and holds up the move again afterwards.
+pub(crate) fn interrupt_install(
+    cluster: &Cluster,
+    [from, to]: [&str; 2],
+    [arrived, blocked]: [&str; 2],
+) {
+    let (volumes, root) = ("/var/lib/docker/volumes", Path::new("/"));
+    let copy = format!("{volumes}/{blocked}.incoming/_data");
+    // A mount point cannot be renamed.
+    cluster.exec(to, &["mount", "--bind", &copy, &copy]).success();
+    assert_ne!(cluster.exec(to, &["docker", "volume", "inspect", arrived]).code, 0);
+    cluster.docker(from, &["kill", "reader"]);
+    wait_for("the second install has begun", LONG_TIMEOUT, || {
+        cluster.exec(to, &["docker", "volume", "inspect", arrived, blocked]).code == 0
+    });
+    cluster.control(&["stop", to, "agent", "KILL"]);
+    cluster.docker(from, &["start", "reader"]);
+    cluster.shell(to, root, &format!("umount {copy} && docker volume rm {blocked}")).success();
+    cluster.start_agent(to);
+    for host in [from, to] {
+        cluster.await_alive(host, 2);
+    }
+}
+
 #[test]
 fn partial_move_can_be_reversed_or_resumed_after_down() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
@@ -118,6 +143,7 @@ fn partial_move_can_be_reversed_or_resumed_after_down() {
     let move_half = || {
         let moved = run(&format!("volume mv --replace --timeout 1s shop_first {to}"));
         assert!(moved.stderr.contains("copied"), "{moved:?}");
+        interrupt_install(&cluster, [&from, &to], ["shop_first", "shop_second"]);
         wait_for("only the first volume has arrived", LONG_TIMEOUT, || {
             let list = run("volume ls").success();
             list.contains(&format!("old copy; `{to}` has the current one"))
@@ -140,7 +166,7 @@ fn partial_move_can_be_reversed_or_resumed_after_down() {
     );
 
     wait_for("the move is cancelled", LONG_TIMEOUT, || {
-        run(&format!("volume rm -y --host {to} shop_second.incoming")).code == 0
+        !cluster.docker(&to, &["volume", "ls", "-q"]).contains("shop_second.incoming")
     });
 
     move_half();

@@ -116,7 +116,7 @@ fn prepare(
             );
         }
         let known = all.iter().flat_map(|(_, _, group)| group.volumes.keys()).map(String::as_str);
-        let otherwise = "run `muster volume protect`, or set `x-standby`";
+        let otherwise = "name a volume, an app or a host with standby copies; `muster volume protect` makes them";
         return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))
             .hint(did_you_mean(name, known, otherwise)));
     };

@@ -180,6 +180,11 @@ impl Update<'_> {
             let is_current = self.early_passes(complete.is_some()).await?;
             if let Some(session) = &self.session {
                 positions.clone_from(&session.positions);
+                for (volume, size) in
+                    self.order.volumes.iter().zip(positions.iter().map(|it| it.size))
+                {
+                    self.cluster.storage.check_room(volume, move || size).await?;
+                }
                 if let Some(stored) = complete.filter(|_| is_current) {
                     self.copy.at = WallSeconds(session.checked_at());
                     (self.copy.sequence, self.copy.ids) = (stored.sequence, stored.ids.clone());

@@ -1,6 +1,6 @@
 //! `muster node drain --with-volumes`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Context;
@@ -10,11 +10,12 @@ use muster_api::client::Client;
 use muster_api::{Action, HostPlan, PinnedReplica, PlanMove};
 use muster_model::ReplicaId;
 
-/// Changes the plan of a drain for replicas that can move with their volumes.
-pub(super) fn add_moves(plan: &mut HostPlan) {
+/// Changes the plan of a drain for replicas that can move with their volumes. Returns the new host of each volume.
+pub(super) fn add_moves(plan: &mut HostPlan) -> BTreeMap<String, String> {
     let (moving, pinned): (Vec<PinnedReplica>, Vec<PinnedReplica>) =
         std::mem::take(&mut plan.stays).into_iter().partition(|replica| replica.fits.is_some());
     plan.stays = pinned;
+    let targets = moving.iter().filter_map(|it| it.volume.clone().zip(it.fits.clone())).collect();
     for PinnedReplica { replica, volume, fits, .. } in moving {
         let subject = replica.to_string();
         for change in plan.changes.iter_mut().filter(|change| change.subject == subject) {
@@ -24,15 +25,18 @@ pub(super) fn add_moves(plan: &mut HostPlan) {
         }
         plan.leaving.push(replica);
     }
+    targets
 }
 
-/// Moves all volumes that keep replicas on a drained host, one after the other. Reports those that cannot move.
+/// Moves all volumes that keep replicas on a drained host, one after the other, to the `targets` that the plan has shown.
+/// Reports those that cannot move.
 ///
 /// # Errors
 ///
 /// If the cluster does not answer, or a service does not start on its new host.
 pub(super) async fn move_all(
     host: &str,
+    targets: &BTreeMap<String, String>,
     timeout: Duration,
     client: &Client,
     context: &Context,
@@ -45,6 +49,7 @@ pub(super) async fn move_all(
             return Ok(());
         };
         tried.insert(volume.clone());
+        let to = targets.get(&volume).cloned().unwrap_or(to);
         let args =
             MoveArgs { replace: false, yes: true, timeout, volume: volume.clone(), host: to };
         match move_volume(&args, client, context).await {

@@ -10,6 +10,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::{show, terminal};
 use muster_api::client::{Client, ClientError};
 use muster_api::{PromoteVolume, Protect, ProtectedSet, VolumePromoted};
+use muster_logic::volumes::aside;
 use muster_model::Liveness;
 
 /// Fail over to the standby copies of a volume, app or host, or recover data that was set aside
@@ -77,6 +78,9 @@ pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Cont
             ),
             true => "its current data will be set aside for 7 days".to_owned(),
         });
+    }
+    if is_recovery {
+        warn_of_siblings(&found[0], context).await?;
     }
     terminal::confirm(args.yes, &context.printer).await?;
     context.set_interrupt_hint(match is_recovery {
@@ -153,6 +157,28 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
             ));
     }
     Ok(selection)
+}
+
+/// Names the data that was set aside at the same moment, without which the app would be from two different ones.
+async fn warn_of_siblings(found: &VolumePromoted, context: &Context) -> Result<(), CliError> {
+    let all = context.client().volumes().await?;
+    let views = || all.hosts.iter().flat_map(|host| &host.volumes);
+    let is_sibling = |name: &&String| {
+        aside::split(name).is_some_and(|(original, at)| {
+            at.0 == found.copied
+                && !found.volumes.contains(original)
+                && views().any(|it| it.volume.name == original && it.apps.contains(&found.app))
+        })
+    };
+    let siblings = BTreeSet::from_iter(views().map(|view| &view.volume.name).filter(is_sibling));
+    if !siblings.is_empty() {
+        let (app, names) = (&found.app, show::quoted_list(siblings));
+        context.printer.warn(&format!(
+            "this leaves the other data of `{app}` as it is; to go back with all of it, run `muster stop -p {app}` \
+             first, and also promote {names}"
+        ));
+    }
+    Ok(())
 }
 
 /// Promotes exactly what was shown, even if another copy is newer by now.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::testing::{Cluster, deployment, host, revision, volume};
+use crate::testing::{Cluster, deployment, host, mounting, revision, volume};
 use muster_model::{Availability, HostWanted};
 
 fn drained(number: u64) -> HostWanted {
@@ -67,4 +67,17 @@ fn drain_preview_matches_the_plan() {
         .collect();
     assert_eq!(moved, expected);
     assert_eq!(describe_drain(&cluster), [""; 0]);
+}
+
+#[test]
+fn data_of_an_app_is_drained_to_one_host() {
+    let mut cluster = Cluster::new(5);
+    let names = ["a", "b", "c", "d"];
+    names.iter().for_each(|name| cluster.add_volume(1, &format!("shop_{name}")));
+    cluster.deploy(revision(1, &names.map(|name| (name, mounting(&[volume(name)])))));
+    cluster.want(2, 1, drained(1));
+    let description = describe_drain(&cluster);
+    let targets: BTreeSet<_> =
+        description.iter().map(|line| line.split_once("fits on ").unwrap().1).collect();
+    assert_eq!((description.len(), targets.len()), (4, 1), "{description:?}");
 }

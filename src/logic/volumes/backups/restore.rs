@@ -94,7 +94,7 @@ pub enum RestoreError {
     DeadHost {
         /// The volume.
         volume: String,
-        /// The host.
+        /// The host's name, or its id if that is ambiguous.
         host: String,
     },
 }
@@ -205,7 +205,11 @@ pub fn choose(
         let host = host.filter(|host| !view.state.is_removed(host));
         let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
         if view.liveness(&host) == Liveness::Dead {
-            return Err(RestoreError::DeadHost { volume, host: view.host_name(&host) });
+            // After a cluster was restored, a new host may have the same name.
+            let name = view.host_name(&host);
+            let is_unique = view.hosts.values().filter(|it| it.facts.name == name).count() < 2;
+            let host = if is_unique { name } else { host.to_string() };
+            return Err(RestoreError::DeadHost { volume, host });
         }
         chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
     }

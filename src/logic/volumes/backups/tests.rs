@@ -4,8 +4,8 @@ use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
 use super::*;
 use crate::testing::{Cluster, app, bind, constraint, host, mounting, revision, templates, volume};
 use muster_model::{
-    Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision, ServiceRules,
-    Snapshot, WallSeconds,
+    DataLoss, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
+    ServiceRules, Snapshot, WallSeconds,
 };
 
 fn reads(name: &str) -> Mount {
@@ -45,7 +45,11 @@ fn writers_stop_together_for_all_their_volumes() {
         ("other", mounting(&[volume("more")])),
         ("web", mounting(&[reads("logs")])),
     ];
-    check(&more, &["shop_data! shop_logs!", "shop_more!"]);
+    check(&more, &["shop_data! shop_logs! shop_more!"]);
+    let mut cluster = cluster(&more, |_| ());
+    let missing = [("shop_more".to_owned(), DataLoss::new("has disappeared"))];
+    cluster.change(1, |facts| facts.missing_data = missing.into());
+    assert_eq!(groups(&cluster), ["shop_data! shop_logs!", "shop_more!"]);
 }
 
 #[test]
@@ -245,6 +249,10 @@ fn data_on_a_dead_host_is_not_restored_elsewhere() {
     cluster.kill(2);
     let refused = restored(&cluster, SnapshotSelector::default()).unwrap_err();
     assert!(matches!(refused, RestoreError::DeadHost { .. }), "{refused:?}");
+    assert!(refused.hint().contains("--force name2`"), "{refused:?}");
+    cluster.change(1, |facts| facts.name = "name2".to_owned());
+    let hint = restored(&cluster, SnapshotSelector::default()).unwrap_err().hint();
+    assert!(hint.contains(&format!("--force {}`", host(2))), "{hint}");
 }
 
 #[test]

@@ -12,8 +12,8 @@ use crate::placement::peers::are_peers;
 use crate::placement::schedule::reject_static;
 use crate::view::ClusterView;
 use crate::volumes::standby::{Group, groups};
-use crate::volumes::{has_container, last_run};
-use muster_model::{AppName, DataCopies, Filter, HostId, Liveness, StandbyCopy};
+use crate::volumes::{has_container, last_run, may_mount};
+use muster_model::{AppName, DataCopies, Filter, HostId, Liveness, Phase, StandbyCopy};
 
 type Hosts<'a> = BTreeSet<&'a HostId>;
 
@@ -104,9 +104,19 @@ impl<'a> Merger<'a> {
     }
 
     /// Data that has never been created would keep the rest from being copied.
-    fn exists(&self, Draft { set, .. }: &Draft<'_>) -> bool {
-        let has_all = |host| set.data.keys().all(|name| self.view.has_volume(host, name));
-        set.host.as_ref().is_some_and(has_all)
+    fn exists(&self, Draft { set, units }: &Draft<'_>) -> bool {
+        let (view, Some(host)) = (self.view, &set.host) else { return false };
+        // Hosts do not report the volumes that Docker Compose or a user has created.
+        let is_mounted = |name: &String, unit: &Unit<'_>| {
+            let plan = view.plans.get(&unit.revision.app).filter(|_| unit.data.contains_key(name));
+            plan.into_iter().flat_map(|plan| plan.of_service(unit.name)).any(|one| {
+                view.status(one).is_some_and(|status| status.phase == Phase::Running)
+                    && may_mount(view, one, name)
+            })
+        };
+        set.data.keys().all(|name| {
+            view.has_volume(host, name) || units.iter().any(|unit| is_mounted(name, unit))
+        })
     }
 
     /// Returns true if one host can run both sets, and another one can keep their copy, unless none could before.

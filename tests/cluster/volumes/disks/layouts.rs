@@ -50,6 +50,36 @@ fn mount_point_is_backed_up_moved_and_taken_over() {
 }
 
 #[test]
+fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    cluster.control(&["disk", "h2", DATASET, "add", "8"]);
+    let app = App::start(cluster, "dataset", "./data:/data", "");
+    let grow = |megabytes: u32| {
+        sh(cluster, "h1", &format!("head -c {megabytes}M /dev/urandom >{DATASET}/big")).success();
+    };
+    grow(10);
+    let mv = |to: &str| sh(cluster, "h1", &format!("MUSTER volume mv --timeout 1s {DATASET} {to}"));
+    mv("h2").assert_exit(3, "enlarge or unmount it");
+    app.assert_runs("h1", "big one");
+
+    // These fit by their size, but not by their number, so the install fails. Its remains must not pass for the data.
+    grow(1);
+    sh(cluster, "h1", &format!("cd {DATASET} && mkdir many && cd many && seq 3000 | xargs touch"))
+        .success();
+    mv("h2");
+    wait_for("the install has failed", LONG_TIMEOUT, || {
+        cluster.output_of("h2", "agent").contains("No space left on device")
+    });
+    sh(cluster, "h1", &format!("MUSTER volume mv {DATASET} h1")).success();
+    app.assert_runs("h1", "big many one");
+
+    grow(10);
+    sh(cluster, "h1", "MUSTER volume protect -y --every 10s --timeout 1s");
+    await_output(cluster, "h1", "MUSTER doctor", "enlarge or unmount it");
+    assert!(sh(cluster, "h1", "MUSTER node whatif h1").stdout.contains("no usable copy"));
+}
+
+#[test]
 fn link_is_backed_up_moved_and_taken_over_on_the_disk_of_its_target() {
     let cluster = &with_disks(2, &["busybox:1", RESTIC]);
     for host in ["h1", "h2"] {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::testing::constraint;
 use crate::volumes::standby::keepers;
-use muster_model::{DataLoss, Deployment, StandbyCopy, WallSeconds};
+use muster_model::{DataLoss, Deployment, Replicas, StandbyCopy, WallSeconds};
 
 const ROWS: &str = "shop_rows";
 const MERGED: &str = "/srv/shop/data shop_rows";
@@ -57,7 +57,7 @@ fn new_app_is_one_set_unless_that_would_cost_protection() {
         APART,
     );
     check(photos(1, |db| db.container.resources.memory_reserved = 1), APART);
-    check(photos(1, |db| db.replicas = muster_model::Replicas::Count(0)), APART);
+    check(photos(1, |db| db.replicas = Replicas::Count(0)), APART);
     check(choosing(photos(1, |_| ()), DATA, DataChoice::Exclude), ROWS);
     let auto = DataChoice::Rules(StandbyRules { auto: true, ..StandbyRules::default() });
     check(choosing(photos(1, |_| ()), DATA, auto), APART);
@@ -68,6 +68,21 @@ fn existing_data_on_two_hosts_stays_apart() {
     let admitted = up(&Cluster::new(2), photos(1, |_| ()), &[(1, DATA), (2, ROWS)]);
     assert!(admitted.located.unplaced.is_empty(), "{admitted:?}");
     assert_eq!(copies(&admitted.revision), APART);
+}
+
+#[test]
+fn running_app_is_merged_once_all_its_data_exists() {
+    for (n_replicas, expected) in [(0, APART), (1, MERGED)] {
+        let file = |sequence| {
+            photos(sequence, |db| {
+                db.replicas = Replicas::Count(n_replicas);
+                db.container.resources.memory_reserved = 1;
+            })
+        };
+        let mut cluster = Cluster::new(2);
+        cluster.deploy(Revision::clone(&submitted(&cluster, file(1))));
+        assert_eq!(copies(&submitted(&cluster, file(2))), expected);
+    }
 }
 
 #[test]
