@@ -6,7 +6,7 @@
 //! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
 //!    app runs again once all faults are over.
 //!
-//! With a witness, an automatic takeover may also lose the writes since the last standby copy.
+//! An automatic takeover may also lose the writes since the last standby copy.
 //!
 //! A failing sequence is shrunk, and printed so that it can be added to [`regressions`].
 
@@ -39,7 +39,6 @@ const BLOG_VOLUME: &str = "blog_data";
 pub(crate) const FOLDER: &str = "/srv/photos";
 /// The Compose file version that renames the app's volume.
 const RENAMED: u32 = 3;
-const N_HOSTS: usize = 3;
 /// Steps per sequence.
 const N_STEPS: usize = 24;
 /// Time between two writes of a container.
@@ -61,6 +60,8 @@ pub(crate) enum Hosts {
     Three,
     /// Two hosts with a witness and automatic failover.
     Witness,
+    /// This many hosts with automatic failover, whose disks can fail. Two have a witness.
+    Auto(usize),
 }
 
 /// What both apps mount.
@@ -83,9 +84,18 @@ impl Shared {
 impl Setup {
     fn n_hosts(self) -> usize {
         match self.hosts {
-            Hosts::Three => N_HOSTS,
+            Hosts::Three => 3,
             Hosts::Witness => 2,
+            Hosts::Auto(n_hosts) => n_hosts,
         }
+    }
+
+    fn is_auto(self) -> bool {
+        self.hosts != Hosts::Three
+    }
+
+    fn has_witness(self) -> bool {
+        self.n_hosts() == 2
     }
 
     /// Returns all data, beginning with the shared one.
@@ -141,6 +151,8 @@ enum Action {
     /// Pauses an agent for 30 s. Its containers keep running.
     HangAgent(usize),
     FillDisk(usize),
+    /// Unplugs the disk with the newest data of the folder.
+    LoseDisk,
     /// Ends all faults.
     Heal,
 }
@@ -179,7 +191,7 @@ struct Model {
     n_ticks: u32,
     n_writes: u32,
     /// The last trace output for each host, or `None` if tracing is off.
-    traced: Option<[String; N_HOSTS]>,
+    traced: Option<Vec<String>>,
 }
 
 /// Returns the steps of a seed. They do not depend on results, so any of them can be left out.
@@ -226,10 +238,13 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (3, Action::PowerOn(host)),
             (4, Action::Heal),
         ];
-        let of_witness = of_witness.into_iter().filter(|_| setup.hosts == Hosts::Witness);
+        let of_witness = of_witness.into_iter().filter(|_| setup.has_witness());
+        let of_auto = [(4, Action::LoseDisk), (2, Action::Isolate(host)), (3, Action::Heal)];
+        let of_auto = of_auto.into_iter().filter(|_| matches!(setup.hosts, Hosts::Auto(_)));
         let all: Vec<Action> = weighted
             .into_iter()
             .chain(of_witness)
+            .chain(of_auto)
             .flat_map(|(n, action)| vec![action; n])
             .collect();
         (at, all[below(all.len())], [0, 200, 1_500, 8_000, 20_000][below(5)])
@@ -252,10 +267,18 @@ impl Model {
         (0..self.world.hosts.len()).filter(move |host| Some(*host) != removed)
     }
 
+    /// Returns the host with the newest write to the shared data.
+    fn owner(&self) -> Option<usize> {
+        self.members()
+            .max_by_key(|host| self.world.contents.of(*host, self.shared()).last().copied())
+    }
+
     /// Returns true if no host has a fault.
     fn is_healthy(&self) -> bool {
         let works = |host| self.world.can_reach(host, host) && !self.world.hosts[host].is_disk_full;
-        self.world.network.cut.is_empty() && self.members().all(works)
+        self.world.network.cut.is_empty()
+            && self.world.contents.unplugged.is_empty()
+            && self.members().all(works)
     }
 
     /// Returns the time until no agent hangs.
@@ -296,8 +319,8 @@ impl Model {
 
     /// Gives up the writes that the copy of a new automatic takeover lacks.
     fn follow_takeovers(&mut self) {
-        let World { contents, index, witness, .. } = &self.world;
-        for (name, ledger) in self.ledgers.iter_mut().filter(|_| witness.is_used) {
+        let World { contents, index, .. } = &self.world;
+        for (name, ledger) in self.ledgers.iter_mut().filter(|_| self.setup.is_auto()) {
             let plans = self.world.cores().flat_map(|core| core.state().plans());
             let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(*name));
             let Some(new) = takeovers.find(|takeover| takeover.number > ledger.n_takeovers) else {
@@ -347,7 +370,10 @@ impl Model {
 
     fn write(&mut self, host: usize, name: &str) {
         let writers = self.world.users(host, name);
-        if !self.world.hosts[host].powered || writers.is_empty() {
+        if !self.world.hosts[host].powered
+            || writers.is_empty()
+            || self.world.contents.lacks_disk(host, name)
+        {
             return;
         }
         // Nobody relies on a write unless a client can reach a healthy container. Runs need no client.
@@ -389,6 +415,7 @@ impl Model {
     fn clear_faults(&mut self, with_power: bool) {
         self.world.network.cut.clear();
         self.world.witness.cut.clear();
+        self.world.contents.unplugged.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
             if with_power || self.world.hosts[host].powered {
@@ -409,7 +436,7 @@ impl Model {
     fn act(&mut self, at: usize, action: Action) -> Option<()> {
         let is_on = |host: usize| self.world.hosts[host].powered.then_some(host);
         // Documented limit: nothing stops the containers of a host that is cut off while its agent is down.
-        let is_auto = self.world.witness.is_used;
+        let is_auto = self.setup.is_auto();
         let is_cut = !self.world.network.cut.is_empty();
         let lacks_agent =
             self.members().filter_map(is_on).any(|host| !self.world.can_reach(host, host));
@@ -419,10 +446,12 @@ impl Model {
             Action::Unplug(host) => self.world.unplug(host),
             Action::CutWitness(host) => self.world.witness.cut = [host].into(),
             Action::PowerOn(host) => self.revive(host),
-            Action::PowerOffOwner => {
-                let newest =
-                    |host: &usize| self.world.contents.of(*host, self.shared()).last().copied();
-                self.world.power_off(is_on(self.members().max_by_key(newest)?)?);
+            Action::PowerOffOwner => self.world.power_off(is_on(self.owner()?)?),
+            Action::LoseDisk => {
+                // A standby copy on that disk would also have to drop out of its host's report.
+                let owner =
+                    self.owner().filter(|it| self.world.contents.copied(*it, FOLDER).is_empty());
+                self.world.contents.unplugged.insert(owner?);
             }
             Action::PowerOff(host) => self.world.power_off(is_on(host)?),
             Action::Isolate(host) => self.world.isolate(host),
@@ -476,16 +505,17 @@ impl Model {
             | Action::KillAgent(_)
             | Action::HangAgent(_)
             | Action::FillDisk(_)
+            | Action::LoseDisk
             | Action::Heal => unreachable!("it is no command"),
         }
     }
 }
 
-/// Runs steps, and returns the kinds of those that were accepted, and of the takeovers with a witness and the automatic
+/// Runs steps, and returns the kinds of those that were accepted, and of the automatic takeovers and
 /// restores that they caused. Panics if an invariant does not hold.
 fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> {
     let mut world = World::new(seed, setup.n_hosts());
-    if setup.hosts == Hosts::Witness {
+    if setup.has_witness() {
         world.set_witness(0, Some("first"));
     }
     // Commands on both sides of a partition may give a generation to two hosts.
@@ -502,7 +532,7 @@ fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> 
         settled_since: Moment(0),
         n_ticks: 0,
         n_writes: 0,
-        traced: is_traced.then(Default::default),
+        traced: is_traced.then(|| vec![String::new(); setup.n_hosts()]),
     };
     if setup.shared.is_folder() {
         model.protect();
@@ -591,7 +621,7 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
     println!("data: seeds {seeds:?}, accepted {counts:?}");
     if seeds.end - seeds.start >= SEEDS {
         assert!(
-            setup.hosts != Hosts::Witness || counts["Takeover"] > counts["Promote"],
+            !setup.is_auto() || counts["Takeover"] > counts["Promote"],
             "no takeover was automatic"
         );
         let kinds = "Move Promote Prune Rollback DownWithVolumes Restore RunJob Update RollbackWithData Rehearse";

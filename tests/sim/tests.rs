@@ -251,8 +251,18 @@ fn witness_takeovers_keep_a_shared_folder_with_its_volumes() {
 }
 
 #[test]
-fn no_sequence_with_a_witness_loses_a_write_to_merged_data() {
-    explore_data(data::Hosts::Witness, data::Shared::FolderOfOtherService);
+fn no_sequence_with_failing_disks_loses_a_write_on_two_hosts() {
+    explore_data(data::Hosts::Auto(2), data::Shared::FolderOfOtherService);
+}
+
+#[test]
+fn no_sequence_with_failing_disks_loses_a_write_on_three_hosts() {
+    explore_data(data::Hosts::Auto(3), data::Shared::FolderOfOtherService);
+}
+
+#[test]
+fn no_sequence_with_failing_disks_loses_a_write_on_five_hosts() {
+    explore_data(data::Hosts::Auto(5), data::Shared::FolderOfOtherService);
 }
 
 #[test]

@@ -88,6 +88,8 @@ impl Core {
                     }
                 }
                 report.done.extend(volumes.into_iter().map(|volume| (volume, number)));
+                let facts = self.state.record(&self.me, &RecordKey::Host);
+                report.listed_since = facts.map(|record| record.version);
             }
             StandbyEvent::HandedOver(volume, to) => _ = report.handed_over.insert(volume, to),
             StandbyEvent::Arrived(volume) => {

@@ -9,7 +9,7 @@ use std::iter::successors;
 
 use super::moves::{Move, destination, incoming, planned};
 use crate::view::ClusterView;
-use muster_model::{AppName, HostId, Liveness, Plan, Takeover};
+use muster_model::{AppName, HostId, Liveness, Plan, RecordKey, Takeover};
 
 /// Why a host's copy is stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,10 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
-        if view.has_volume(at, &incoming(volume)) || awaits_takeover(view, volume, at).is_some() {
+        if view.has_volume(at, &incoming(volume))
+            || awaits_takeover(view, volume, at).is_some()
+            || !view.has_volume(at, volume) && is_list_stale(view, at)
+        {
             return found.or(Some(Handover::Pending(at)));
         }
         if at == host && found.is_none() {
@@ -40,6 +43,13 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     }
     // The records form a cycle until the newest one arrives.
     next.map(Handover::Pending).or(found)
+}
+
+/// Returns true if the news that a host has completed a takeover has overtaken its new list of volumes. They would seem to
+/// have been removed, which makes their old copies count again.
+fn is_list_stale(view: &ClusterView<'_>, host: &HostId) -> bool {
+    let known = view.state.record(host, &RecordKey::Host).map(|record| record.version);
+    view.state.standbys_of(host).is_some_and(|report| known < report.listed_since)
 }
 
 /// Returns the host with the current copy of a volume whose move away from `host` is complete.
@@ -132,6 +142,7 @@ pub fn is_only_copy_left(
 ) -> bool {
     is_taken_over(view, volume, takeover)
         && !view.has_volume(&takeover.host, volume)
+        && !is_list_stale(view, &takeover.host)
         && view.has_volume(host, volume)
         && view.liveness(host) == Liveness::Alive
 }

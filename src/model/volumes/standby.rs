@@ -85,6 +85,9 @@ pub struct HostStandbys {
     /// Its copies whose updates keep failing, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled: BTreeMap<String, String>,
+    /// The version of its host record at its last takeover. Earlier versions do not list the volumes that it got.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed_since: Option<Version>,
 }
 
 /// A host's announcement that it may take over from its peer through a witness.

@@ -24,7 +24,7 @@ use muster_views::history;
 use muster_views::protection::move_plan;
 
 use super::contents::request;
-use super::{App, BLOG_VOLUME, FOLDER, Hosts, Ledger, Model, RENAMED, Setup, Shared, VOLUME};
+use super::{App, BLOG_VOLUME, FOLDER, Ledger, Model, RENAMED, Setup, Shared, VOLUME};
 use crate::simulator::apps::{removed, shop, shop_name};
 use crate::simulator::world::SubmitOutcome;
 
@@ -51,7 +51,7 @@ impl App {
     }
 
     /// Returns the given version of the app's Compose file.
-    fn file(self, version: u32, Setup { hosts, shared }: Setup) -> Revision {
+    fn file(self, version: u32, setup @ Setup { shared, .. }: Setup) -> Revision {
         let mut file = Revision { app: self.name(), ..shop(0, "") };
         file.deployments.retain(|name, _| name.as_str() == "db");
         for db in file.deployments.values_mut() {
@@ -65,7 +65,7 @@ impl App {
                 continue;
             }
             volume.external = self == Self::Blog;
-            let rules = StandbyRules { auto: hosts == Hosts::Witness, ..StandbyRules::default() };
+            let rules = StandbyRules { auto: setup.is_auto(), ..StandbyRules::default() };
             volume.standby = (self == Self::Shop).then_some(rules);
             if version == RENAMED {
                 (volume.name, volume.external) = (format!("{}_other", self.name()), false);
@@ -132,6 +132,9 @@ impl Model {
                 self.world.has_volume(host, name) || !self.world.contents.of(host, name).is_empty()
             });
             let copies = existing.map(|name| {
+                if self.world.contents.lacks_disk(host, name) {
+                    return (name.clone(), DataCopy { missing: true, ..DataCopy::default() });
+                }
                 let writes = self.world.contents.of(host, name);
                 let fingerprint = writes.last().map(u32::to_string);
                 (

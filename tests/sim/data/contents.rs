@@ -34,9 +34,15 @@ pub(crate) struct Contents {
     pub(crate) blocked: BTreeMap<usize, BTreeMap<String, String>>,
     /// The data that each host cannot find, with the reasons.
     pub(crate) missing: BTreeMap<usize, BTreeMap<String, DataLoss>>,
+    /// The hosts whose disk for folders is missing.
+    pub(crate) unplugged: BTreeSet<usize>,
 }
 
 impl Contents {
+    pub(crate) fn lacks_disk(&self, host: usize, name: &str) -> bool {
+        is_path_name(name) && self.unplugged.contains(&host)
+    }
+
     pub(crate) fn of(&self, host: usize, name: &str) -> Writes {
         self.volumes.get(&(host, name.to_owned())).cloned().unwrap_or_default()
     }
@@ -124,6 +130,9 @@ impl World {
 
     /// Makes room for data of another host. Nothing is ever put in the place of a folder with files.
     fn clear(&mut self, host: usize, name: &str) -> Result<(), Failure> {
+        if self.contents.lacks_disk(host, name) {
+            return Err(format!("the disk of `{name}` is missing").into());
+        }
         if is_path_name(name) && !self.contents.of(host, name).is_empty() {
             return Err(format!("`{name}` already exists").into());
         }
@@ -149,6 +158,7 @@ impl World {
         match self.can_reach(host, source)
             && !self.hosts[host].is_disk_full
             && self.has_volume(source, name)
+            && ![host, source].iter().any(|on| self.contents.lacks_disk(*on, name))
         {
             true if !is_last || !self.is_mounted(source, name) => {
                 Ok(self.contents.of(source, name))

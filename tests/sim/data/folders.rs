@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::volumes::folders::work;
+use muster_logic::volumes::missing::local_needs;
 use muster_logic::volumes::protection;
 use muster_model::{
-    PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
+    DataLoss, PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
 };
 
 use super::contents::request;
@@ -21,7 +22,7 @@ const TICKS_PER_SURVEY: u32 = 4;
 impl Model {
     /// Runs `volume protect --include FOLDER`.
     pub(super) fn protect(&mut self) {
-        let rules = StandbyRules { auto: self.world.witness.is_used, ..StandbyRules::default() };
+        let rules = StandbyRules { auto: self.setup.is_auto(), ..StandbyRules::default() };
         let choices = [(FOLDER.to_owned(), true)].into();
         let json = serde_json::to_vec(&Protection { standby: Some(rules), choices });
         let file = Some((StoredInfo::default(), BASE64.encode(&json.expect("it is plain data"))));
@@ -44,6 +45,17 @@ impl Model {
 }
 
 impl World {
+    /// Reports the folder as missing while its disk is, and replicas need it.
+    fn review_folder(&mut self, host: usize) {
+        let is_missing = self.contents.lacks_disk(host, FOLDER)
+            && local_needs(&self.hosts[host].core().view()).contains_key(FOLDER);
+        let loss = is_missing.then(|| (FOLDER.to_owned(), DataLoss::new("has disappeared")));
+        let missing = BTreeMap::from_iter(loss);
+        if self.contents.missing.insert(host, missing.clone()).unwrap_or_default() != missing {
+            self.observe(host);
+        }
+    }
+
     /// Runs one round of the folder task.
     pub(super) fn reconcile_folders(&mut self, host: usize) {
         if !self.can_reach(host, host) {
@@ -51,7 +63,9 @@ impl World {
         }
         let found = work(&self.hosts[host].core().view());
         let before = self.hosts[host].engine.volumes().unwrap_or_default();
-        for (path, (_, takeover)) in found.moved {
+        self.review_folder(host);
+        let is_unplugged = self.contents.lacks_disk(host, FOLDER);
+        for (path, (_, takeover)) in found.moved.into_iter().filter(|_| !is_unplugged) {
             if self.has_volume(host, &path) {
                 if self.is_mounted(host, &path) {
                     continue;

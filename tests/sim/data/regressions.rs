@@ -1,9 +1,9 @@
 //! Sequences that once lost data, each with the seed of its network.
 
 use super::Action::{
-    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Isolate, KillAgent, Move,
-    PowerOff, PowerOffOwner, Promote, Prune, Remove, RemoveHost, Restart, Restore, Rollback,
-    RollbackWithData, RunJob, Scale, Start, Stop, Unplug, Up, Update,
+    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Isolate, KillAgent, LoseDisk,
+    Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove, RemoveHost, Restart, Restore,
+    Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug, Up, Update,
 };
 use super::App::{Blog, Shop};
 use super::{Hosts, RENAMED, Shared, Step};
@@ -535,5 +535,23 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
         (Hosts::Three, Shared::Folder),
         20,
         &[(0, Down(Blog), 20_000), (1, Update(Shop, true), 0), (2, RunJob, 1_500)],
+    ),
+    (
+        "the old host hears that a takeover is complete before it gets the new list of volumes",
+        (Hosts::Auto(2), Shared::FolderOfOtherService),
+        39,
+        &[
+            (0, Promote, 20_000),
+            (0, RemoveHost(1), 20_000),
+            (1, Rehearse(Blog), 0),
+            (1, RollbackWithData(Blog), 20_000),
+            (0, Up(Shop, 0), 8_000),
+            (1, LoseDisk, 200),
+            (1, Heal, 8_000),
+            (1, LoseDisk, 0),
+            (1, Stop(Shop), 8_000),
+            (0, FillDisk(1), 20_000),
+            (1, Isolate(0), 200),
+        ],
     ),
 ];

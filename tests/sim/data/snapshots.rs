@@ -123,6 +123,9 @@ impl Model {
         }
         let result = match task.report.stage {
             _ if self.world.hosts[host].is_disk_full => Err("the disk is full".to_owned()),
+            _ if task.data.iter().any(|name| self.world.contents.lacks_disk(host, name)) => {
+                Err("a disk is missing".to_owned())
+            }
             SnapshotStage::Restoring => self.restore_snapshot(host, &task),
             _ => {
                 self.take_snapshot(host, &task);
