@@ -32,7 +32,7 @@ pub enum Reason {
     Superseded,
     /// Another copy has taken its place at a user's request.
     Replaced,
-    /// It is a folder that has moved to another host.
+    /// It was left behind by a move to another host.
     Moved,
     /// A backup was restored over it.
     Restored,
@@ -93,7 +93,7 @@ impl Reason {
         match self {
             Self::Superseded => "old data, replaced by a standby copy",
             Self::Replaced => "old data, replaced by another copy",
-            Self::Moved => "old copy of a folder that has moved",
+            Self::Moved => "old copy from before a move",
             Self::Restored => "old data, replaced by a restore",
             Self::HostLost => "standby copy from a lost host",
             Self::AppDown => "last standby copy for an app that is down",

@@ -137,6 +137,11 @@ impl Journal {
         self.length
     }
 
+    /// Returns the size of the changes to one copy in bytes.
+    pub(crate) fn size_of(&self, copy: &Path) -> u64 {
+        self.lengths.get(copy).copied().unwrap_or_default()
+    }
+
     /// Checks that the file system of each copy has room for its changes. A committed journal has to be applied.
     ///
     /// # Errors

@@ -21,7 +21,7 @@ use muster_logic::volumes::protection::{self, Proposal, Survey};
 use muster_model::{PROTECT_COMMAND, SealedRevision, is_path_name};
 use muster_storage::copies::{CopyLocation, part_of};
 use muster_storage::folders::{Folders, exists};
-use muster_storage::mounts::{MOUNT_TABLE, mount_points};
+use muster_storage::mounts::{MOUNT_TABLE, is_mount_point, mount_points};
 use muster_storage::size::disk_usage_while;
 use muster_views::protection::{Measurement, plan, to_measure, updated};
 
@@ -214,18 +214,21 @@ fn measure(
     let size = folder
         .zip(deadline)
         .map(|(folder, deadline)| disk_usage_while(&folder, || Instant::now() < deadline).bytes);
-    let parent = target
-        .ancestors()
-        .skip(1)
-        .find_map(|parent| parent.canonicalize().ok())
-        .unwrap_or_default();
+    let parent = target.ancestors().skip(1).find_map(|parent| parent.canonicalize().ok());
+    // A mount point needs room for the data, and its parent for the copy.
+    let own = is_mount_point(target)?.then(|| target.canonicalize()).transpose()?;
+    let free = |path: &PathBuf| space_of(path).map_or(0, |space| space.free);
+    let tightest = parent.into_iter().chain(own).min_by_key(free).unwrap_or_default();
     let mounts = std::fs::read_to_string(MOUNT_TABLE)?;
     Ok(Measurement {
         exists,
         size,
         partial: deadline.is_some_and(|deadline| Instant::now() >= deadline),
         obstacle: None,
-        mount: mount_points(&mounts).filter(|at| parent.starts_with(at)).max().unwrap_or_default(),
-        free: space_of(&parent).map_or(0, |space| space.free),
+        mount: mount_points(&mounts)
+            .filter(|at| tightest.starts_with(at))
+            .max()
+            .unwrap_or_default(),
+        free: free(&tightest),
     })
 }

@@ -8,7 +8,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::Folders;
 use super::links::resolve_parents;
-use crate::disk::{is_blank, sync_parent};
+use crate::disk::{is_blank, replace_empty, sync_parent};
 use crate::mounts::is_mount_point;
 use crate::swaps::check_fit;
 
@@ -17,7 +17,7 @@ impl Folders {
     /// was the source.
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let Some((mount, other)) = self.with_mount_point(from, to)? else {
-            return crate::disk::replace_empty(from, to);
+            return replace_empty(from, to);
         };
         if !is_blank(to)? {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());

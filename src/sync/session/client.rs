@@ -39,6 +39,11 @@ impl Position {
     pub fn new(copy: PathBuf) -> Self {
         Self { copy, ..Self::default() }
     }
+
+    /// Returns an upper bound of the size once a journal has been applied.
+    pub fn size_after(&self, journal: &Journal) -> u64 {
+        self.size + if self.is_size_ahead { 0 } else { journal.size_of(&self.copy) }
+    }
 }
 
 /// One attempt to update copies from [`serve`](crate::serve). All methods block. After an error, continue with a new

@@ -1,6 +1,8 @@
 //! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is atomic,
 //! so volumes are complete at every moment, and the next attempt continues after a crash.
 
+use std::collections::BTreeMap;
+
 use crate::containers::observer::ObserverHandle;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::volumes::{LOCK_TIMEOUT, Mover};
@@ -8,7 +10,7 @@ use crate::volumes::{LOCK_TIMEOUT, Mover};
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, StandbyPromotion};
 use muster_logic::volumes::moves;
-use muster_model::{AppName, is_path_name};
+use muster_model::{AppName, HostId, HostStandbys, is_path_name};
 use muster_storage::Storage;
 use muster_storage::aside::{self, Reason, make_room, set_folder_aside};
 use muster_storage::copies::{CopyLocation, volume_of};
@@ -30,9 +32,9 @@ pub(crate) async fn complete(
 ) -> Result<(), Failure> {
     let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
     let _guard = mover.lock(&promotion.copy, LOCK_TIMEOUT).await?;
-    let done =
-        core.query(|core| core.state().standbys_of(core.me()).map(|own| own.done.clone())).await;
-    let done = done.map_err(|error| Failure::from(error.message))?.unwrap_or_default();
+    let report = core.query(|core| core.state().standbys_of(core.me()).cloned()).await;
+    let report = report.map_err(|error| Failure::from(error.message))?.unwrap_or_default();
+    let HostStandbys { done, handed_over, .. } = report;
     if promotion.volumes.values().all(|spec| done.get(&spec.name) >= Some(&promotion.number)) {
         return Ok(());
     }
@@ -43,7 +45,7 @@ pub(crate) async fn complete(
     }
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
-    execute(storage, app.as_str(), promotion).await?;
+    execute(storage, app.as_str(), promotion, &handed_over).await?;
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
     observer.observe().await;
     let volumes = promotion.volumes.values().map(|spec| spec.name.clone()).collect();
@@ -55,11 +57,12 @@ async fn execute(
     storage: &Storage,
     app: &str,
     promotion: &StandbyPromotion,
+    handed_over: &BTreeMap<String, HostId>,
 ) -> Result<(), Failure> {
     let location = CopyLocation::find(storage, &promotion.copy).await?;
     let lost = || format!("this host has lost its copy `{}`", volume_of(&promotion.copy));
     let location = location.ok_or_else(lost)?;
-    location.complete().await?.ok_or_else(lost)?;
+    let state = location.complete().await?.ok_or_else(lost)?;
     let present = location.present().await?.map(|copy| copy.volumes).unwrap_or_default();
     for (key, spec) in &promotion.volumes {
         let copy = location.part(&spec.name);
@@ -78,7 +81,13 @@ async fn execute(
         }
         // Whatever is at the path of a folder stays, and fails the takeover.
         if !is_path_name(&spec.name) {
-            make_room(storage, &spec.name, Reason::Superseded, promotion.at).await?;
+            // It must not pass for the newer data that the failed host sets aside, with the time of the takeover.
+            let reason = if handed_over.contains_key(&spec.name) {
+                Reason::Moved
+            } else {
+                Reason::Superseded
+            };
+            make_room(storage, &spec.name, reason, state.at).await?;
         }
         let copy = content(&spec.name, copy).await?;
         storage.ensure_volume(&volume).await?;

@@ -178,13 +178,9 @@ impl Update<'_> {
             self.session = blocking(move || Session::open(link, known)).await?;
             let checked = Instant::now();
             let is_current = self.early_passes(complete.is_some()).await?;
+            self.check_room().await?;
             if let Some(session) = &self.session {
                 positions.clone_from(&session.positions);
-                for (volume, size) in
-                    self.order.volumes.iter().zip(positions.iter().map(|it| it.size))
-                {
-                    self.cluster.storage.check_room(volume, move || size).await?;
-                }
                 if let Some(stored) = complete.filter(|_| is_current) {
                     self.copy.at = WallSeconds(session.checked_at());
                     (self.copy.sequence, self.copy.ids) = (stored.sequence, stored.ids.clone());
@@ -202,6 +198,7 @@ impl Update<'_> {
             tracing::info!(copy = self.order.name, %reason, "trying again");
             attempts += 1;
         };
+        self.check_room().await?;
         if let Some(stored) = &stored {
             if self.preserve(stored).await? {
                 return Ok(None);
@@ -220,6 +217,18 @@ impl Update<'_> {
             None => apply().map(|()| positions),
         };
         Ok(Some(((stored, blocking(finish).await?), taken)))
+    }
+
+    /// Fails if the copy, with the changes so far, could not take over because a mount point is too small for it.
+    async fn check_room(&mut self) -> Result<(), Failure> {
+        let positions = self.session.iter().flat_map(|session| &session.positions);
+        let size = |position: &Position| {
+            self.journal.as_ref().map_or(position.size, |journal| position.size_after(journal))
+        };
+        for (volume, size) in self.order.volumes.iter().zip(Vec::from_iter(positions.map(size))) {
+            self.cluster.storage.check_room(volume, move || size).await?;
+        }
+        Ok(())
     }
 
     /// Sets aside the parts that the journal would empty or replace with other data. Returns true if there were any.

@@ -68,7 +68,7 @@ pub(crate) async fn move_volume(
         printer.say(&format!("copied {sent} of {size} in {}", show::elapsed(time)));
     };
     context.set_interrupt_hint(format!(
-        "the services stay where they are; host `{}` keeps its partial copy for the next attempt, until `muster volume prune`",
+        "the services stay where they are; host `{}` keeps its partial copy until `muster volume prune`",
         moving.to.name
     ));
     moving.copy(args.replace, report).await?;

@@ -55,6 +55,9 @@ pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Cont
         [one] if !is_list => context.print_if_json(one),
         all => context.print_if_json(&all),
     };
+    for one in found.iter().filter(|one| !is_standby(one)) {
+        warn_of_siblings(one, context).await?;
+    }
     if args.dry_run {
         print_json(&found)?;
         let mut shown = found.iter().filter(|_| !context.json);
@@ -78,9 +81,6 @@ pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Cont
             ),
             true => "its current data will be set aside for 7 days".to_owned(),
         });
-    }
-    if is_recovery {
-        warn_of_siblings(&found[0], context).await?;
     }
     terminal::confirm(args.yes, &context.printer).await?;
     context.set_interrupt_hint(match is_recovery {

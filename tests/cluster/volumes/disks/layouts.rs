@@ -74,9 +74,20 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     app.assert_runs("h1", "big many one");
 
     grow(10);
-    sh(cluster, "h1", "MUSTER volume protect -y --every 10s --timeout 1s");
-    await_output(cluster, "h1", "MUSTER doctor", "enlarge or unmount it");
-    assert!(sh(cluster, "h1", "MUSTER node whatif h1").stdout.contains("no usable copy"));
+    let protect = format!("rm -r {DATASET}/many; MUSTER volume protect -y --every 10s");
+    sh(cluster, "h1", &format!("MUSTER volume rm -y {DATASET}.incoming; {protect}"))
+        .assert_exit(1, &format!("in `{DATASET}`"));
+    grow(1);
+    sh(cluster, "h1", &protect).success();
+    let n_refusals = || cluster.output_of("h2", "agent").matches("enlarge or unmount it").count();
+    let before = n_refusals();
+    sh(cluster, "h1", &format!("head -c 10M /dev/urandom >pool/more && mv pool/more {DATASET}"))
+        .success();
+    wait_for("the update is refused", LONG_TIMEOUT, || n_refusals() > before);
+    cluster.control(&["kill", "h1"]);
+    cluster.await_alive("h2", 1);
+    await_output(cluster, "h2", "MUSTER volume promote -y dataset && echo done", "done");
+    app.assert_runs("h2", "big one");
 }
 
 #[test]
