@@ -182,7 +182,9 @@ impl Cluster {
         let mut last = None;
         wait_for("the container is not paused", SHORT_TIMEOUT, || {
             let output = last.insert(self.exec(host, &["docker", "exec", &id, "sh", "-c", script]));
-            output.code == 0 || !format!("{}{}", output.stdout, output.stderr).contains("paused")
+            // If the pause begins between its two requests, Docker only reports the status.
+            let text = format!("{}{}", output.stdout, output.stderr);
+            output.code == 0 || !text.contains("paused") && !text.contains("received 409")
         });
         last.expect("it was awaited").success()
     }
