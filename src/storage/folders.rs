@@ -140,7 +140,10 @@ impl Folders {
     /// Returns why nothing may be written at a path: it would go to the system's disk, and be hidden later.
     pub fn missing_disk(&self, path: &str) -> io::Result<Option<String>> {
         let location = self.location(path)?;
-        let disk = self.known.unmounted_disk(path)?.or(self.known.unmounted_disk(&location)?);
+        let mut disk = self.known.unmounted_disk(path)?;
+        if disk.is_none() && location != path {
+            disk = self.known.unmounted_disk(&location)?;
+        }
         if let Some(disk) = disk {
             return Ok(Some(Absence::AwaitsDisk(disk).to_string()));
         }

@@ -188,8 +188,9 @@ impl Planner<'_> {
             return;
         }
         let mut all = groups(&mounted(members, members.keys().copied(), |_| true));
+        let persistent = bundles::persistent_groups(&all);
         all.retain(|group| is_open(&group.data, places));
-        self.place_bundles(members, places);
+        self.place_bundles(persistent, members, places);
         let (placed, all): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|group| !is_open(&group.data, places));
         for group in placed {

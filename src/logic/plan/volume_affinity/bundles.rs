@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Locations, Members, mounted};
-use crate::placement::groups::groups;
+use super::{Locations, Members};
+use crate::placement::groups::Group;
 use crate::placement::peers::are_peers;
 use crate::placement::schedule::place_all;
 use crate::plan::Planner;
@@ -25,9 +25,12 @@ struct Bundle<'m> {
 
 impl Planner<'_> {
     /// Assigns a host to the new data that fits beside other data of the app.
-    pub(super) fn place_bundles(&mut self, members: &Members<'_>, places: &mut Locations) {
-        let mut all = groups(&mounted(members, members.keys().copied(), |_| true));
-        all.retain(|group| group.data.iter().any(is_persistent));
+    pub(super) fn place_bundles(
+        &mut self,
+        all: Vec<Group<'_>>,
+        members: &Members<'_>,
+        places: &mut Locations,
+    ) {
         if all.len() > GROUPS_MAX {
             return;
         }
@@ -80,6 +83,11 @@ impl Planner<'_> {
         }
         fits
     }
+}
+
+/// Returns the groups with data that is worth keeping together.
+pub(super) fn persistent_groups<'m>(all: &[Group<'m>]) -> Vec<Group<'m>> {
+    all.iter().filter(|group| group.data.iter().any(is_persistent)).cloned().collect()
 }
 
 fn is_persistent(data: &LocalData) -> bool {
