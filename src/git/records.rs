@@ -101,7 +101,7 @@ pub struct Approval {
     pub commit: String,
     /// `None` for a user of a host's socket.
     pub by: Option<String>,
-    /// Whether it answers [`Failure::needs_approval`].
+    /// Whether it approves the data changes of a commit that failed with [`Failure::needs_approval`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirms_data: bool,
 }

@@ -98,7 +98,7 @@ pub fn failure(app: &AppName, commit: &str, mut error: ApiError, old: Option<Str
     let needs_approval = error.kind == ErrorKind::Conflict;
     if needs_approval {
         let command = format!("muster deploy approve {app} {}", short_commit(commit));
-        error = error.hint(format!("if you intend this, run `{command}`, which deletes no data"));
+        error = error.hint(format!("if this is intended, run `{command}`; no data is deleted"));
     }
     Failure { commit: commit.to_owned(), reason: reason(&error, old), needs_approval }
 }
@@ -108,7 +108,7 @@ pub fn unconfirmed(followed: &TrackedApp) -> Option<&String> {
     followed.status.failure.as_ref().filter(|it| it.needs_approval).map(|it| &it.commit)
 }
 
-/// Returns true if these changes were just confirmed. That holds for one attempt, because the app may change afterwards.
+/// Returns true if a user has approved the data changes of a commit. An approval covers a single attempt.
 pub fn confirms_data(followed: &TrackedApp, commit: &str) -> bool {
     followed.requests.approval.as_ref().is_some_and(|approval| {
         approval.confirms_data

@@ -113,7 +113,7 @@ impl CopyLocation {
             };
             storage.ensure_volume(&part).await.map_err(|error| error.sentence())?;
             storage.note_disk(&part.spec.name).await.map_err(|error| error.sentence())?;
-            // Without its disk, a takeover would put the data where that disk later hides it.
+            // Remember the disk, so that a takeover never writes to the unmounted path.
             let is_mounted = storage.on_folder(volume, Folders::is_mount_point).await;
             if is_mounted.map_err(|error| error.sentence())? {
                 storage.note_disk(volume).await.map_err(|error| error.sentence())?;

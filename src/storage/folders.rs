@@ -2,8 +2,8 @@
 //!
 //! An *original* is a folder or file that services mount; its key is its path. All other entries are copies beside one.
 //!
-//! If the path of an original is a symbolic link, its copies are beside the target, so that they are on its disk. They keep
-//! their names, where further links lead to them. muster itself never follows those, because containers may replace them.
+//! If the path of an original is a symbolic link, its copies are beside the target, so that they are on its disk. Each also
+//! gets a link under its usual name. muster never follows these links, because containers may replace them.
 
 mod links;
 mod placing;
@@ -262,7 +262,7 @@ impl Folders {
         Ok(Some(reason.to_owned()))
     }
 
-    /// Describes another original to whose files a link leads. Their services would neither pause nor move together.
+    /// Reports a link whose target overlaps another original. Their services would neither pause nor move together.
     fn alias(&self, path: &str, real: &str) -> Option<String> {
         if !is_link(path) || lock(&self.entries).contains_key(path) {
             return None;

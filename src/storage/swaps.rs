@@ -128,7 +128,7 @@ impl Swaps {
             return Err(io::Error::other("a file cannot take the place of a mount point"));
         }
         let parent = other.parent().unwrap_or(other);
-        // Without a reserve, data that belongs on a large disk could fill that of the system.
+        // Without a reserve, data that belongs on a large disk could fill the system disk.
         let beside = space_of(parent)?;
         let room = beside.free.saturating_sub(beside.low_watermark()).max(BLANK_SIZE_MAX);
         let saved = self.check_room(mount, parent, room)?;
@@ -161,7 +161,7 @@ impl Swaps {
             Stage::Saving => remove_folder(&spare)?,
             Stage::Filling => {
                 check_disk(mount, &swap.marks[0])?;
-                // Before the mount point is emptied.
+                // Make sure that the spare exists before emptying the mount point.
                 spare.symlink_metadata()?;
                 replace(mount, &spare)?;
                 self.store(mount, Some(&Swap { stage: Stage::Saving, ..swap }))?;

@@ -70,7 +70,7 @@ impl Cluster {
             if (&volume.app, &volume.key) != (&copy.app, &copy.key) {
                 return Ok(());
             }
-            // The install has failed or was interrupted. What is in its place must not count as the data.
+            // After a failed or interrupted install, leftovers must not be mistaken for the volume.
             let is_installed = is_empty(&find(storage, &copy.name).await?.folder).await?;
             if is_empty(&find(storage, name).await?.folder).await? {
                 storage.remove_volume(name).await?;

@@ -45,7 +45,7 @@ pub(super) async fn confirm(
     let complaint = |message| ErrorMessage { message, hint: None };
     let complaints = messages.into_iter().map(complaint).collect();
     Err(CliError { kind: Kind::User, complaints, excerpt: None }
-        .hint("if you intend this, run `muster up --yes`, which deletes no data"))
+        .hint("if this is intended, run `muster up --yes`; no data is deleted"))
 }
 
 /// Returns a message for each mount that would switch to different data, or endanger a database.

@@ -308,8 +308,8 @@ impl Finder {
         self.excluded.insert(NotBackedUp { app: app.clone(), data, reason });
     }
 
-    /// Ties the volumes of an app for which services stop, so that they are from one moment. Those whose backup is bound to
-    /// fail must not fail the others, and those of single replicas stop together with other hosts instead.
+    /// Groups each app's volumes that need a stop, so that their backups are consistent. Skips missing and moving volumes,
+    /// which would fail the group, and per-replica volumes, which are coordinated across hosts.
     fn tie_apps(&mut self, view: &ClusterView<'_>) {
         let missing = view.hosts.get(view.me).map(|host| &host.facts.missing_data);
         let missing = Vec::from_iter(missing.into_iter().flat_map(BTreeMap::keys));

@@ -45,8 +45,8 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     next.map(Handover::Pending).or(found)
 }
 
-/// Returns true if the news that a host has completed a takeover has overtaken its new list of volumes. They would seem to
-/// have been removed, which makes their old copies count again.
+/// Returns true if our list of a host's volumes predates its last takeover. The new volumes would look deleted, which
+/// would make their old copies valid again.
 fn is_list_stale(view: &ClusterView<'_>, host: &HostId) -> bool {
     let known = view.state.record(host, &RecordKey::Host).map(|record| record.version);
     view.state.standbys_of(host).is_some_and(|report| known < report.listed_since)

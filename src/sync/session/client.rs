@@ -40,7 +40,7 @@ impl Position {
         Self { copy, ..Self::default() }
     }
 
-    /// Returns an upper bound of the size once a journal has been applied.
+    /// Returns an upper bound on the copy's size after applying the journal.
     pub fn size_after(&self, journal: &Journal) -> u64 {
         self.size + if self.is_size_ahead { 0 } else { journal.size_of(&self.copy) }
     }

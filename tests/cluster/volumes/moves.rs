@@ -96,7 +96,7 @@ fn database_move_keeps_all_acknowledged_writes() {
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
 }
 
-/// Leaves a move as if its target had crashed between two installs: `arrived` is there, and `blocked` is not. The container
+/// Kills the target's agent after it has installed `arrived`, but before it has installed `blocked`. The container
 /// `reader` on the source has to be using `blocked`, and holds up the move again afterwards.
 pub(crate) fn interrupt_install(
     cluster: &Cluster,

@@ -255,7 +255,7 @@ fn exchange_all(folders: &Folders, pairs: &[Pair]) -> io::Result<Outcome> {
         Ok(()) => Outcome::Done,
         Err(error) => {
             for pair in &mounted {
-                // No inode tells restored files in a mount point from others, so the only way is forward.
+                // A mount point keeps its inode, so its swap cannot be rolled back here. Retry instead.
                 folders.check_settled(&pair.volume.to_string_lossy())?;
                 if inode(&pair.temporary)? != Some(pair.inode) {
                     return Err(error);

@@ -159,7 +159,7 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
     Ok(selection)
 }
 
-/// Names the data that was set aside at the same moment, without which the app would be from two different ones.
+/// Warns about other data that was set aside at the same time. Recovering only a part leaves the app inconsistent.
 async fn warn_of_siblings(found: &VolumePromoted, context: &Context) -> Result<(), CliError> {
     let all = context.client().volumes().await?;
     let views = || all.hosts.iter().flat_map(|host| &host.volumes);

@@ -17,7 +17,7 @@ use muster_model::{AppName, DataCopies, Filter, HostId, Liveness, Phase, Standby
 
 type Hosts<'a> = BTreeSet<&'a HostId>;
 
-/// The input for these decisions.
+/// Decides which sets to merge.
 pub(super) struct Merger<'a> {
     view: &'a ClusterView<'a>,
     transfers: &'a Transfers,
@@ -81,7 +81,7 @@ impl<'a> Merger<'a> {
             && self.have_common_hosts([one, other])
     }
 
-    /// Returns the member that the copy of a set has been named after. Of merged sets, the largest copy continues.
+    /// Returns the member that the copy of a set has been named after. After a merge, the largest copy is reused.
     pub(super) fn anchor(&self, set: &DataSet) -> Option<String> {
         let size = |group: &&Group| {
             let (name, reports) = (group.copy_name(), self.view.state.standbys());
@@ -103,7 +103,7 @@ impl<'a> Merger<'a> {
         })
     }
 
-    /// Data that has never been created would keep the rest from being copied.
+    /// Returns true if all data of a set has been created. Otherwise, the merged copy would fail.
     fn exists(&self, Draft { set, units }: &Draft<'_>) -> bool {
         let (view, Some(host)) = (self.view, &set.host) else { return false };
         // Hosts do not report the volumes that Docker Compose or a user has created.
@@ -147,7 +147,7 @@ impl<'a> Merger<'a> {
         hosts.map(|(id, _)| *id).collect()
     }
 
-    /// Returns true if a set is on a host, or can start there with everything that already exists of its mounts.
+    /// Returns true if a set is on a host, or is unplaced and that host has all of its existing mounts.
     fn may_be_on(&self, Draft { set, units }: &Draft<'_>, host: &HostId) -> bool {
         if let Some(own) = &set.host {
             return own == host;

@@ -4,7 +4,7 @@ use super::*;
 
 const DATASET: &str = "/srv/pool/dataset/data";
 
-/// Backs an app on h1 up, restores it, moves it to h2, and lets it fail back.
+/// Backs up and restores an app on h1, moves it to h2, and then fails over to h1.
 fn protect_and_move(cluster: &Cluster, app: &App<'_>) {
     let (name, nas) = (app.name, cluster.folder("backups"));
     let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";

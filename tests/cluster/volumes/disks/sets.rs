@@ -35,7 +35,7 @@ fn await_gallery(cluster: &Cluster, host: &str) {
 
 /// Returns the last row and the last file in a host's copy, if it has both.
 fn copied(cluster: &Cluster, host: &str) -> Option<(u32, u32)> {
-    // The rows first: an update that is being applied can only add files.
+    // Read the rows first, so that a concurrent update can only make the files newer.
     let rows = "/var/lib/docker/volumes/*.standby/_data/gallery_rows/last";
     let found = sh(cluster, host, &format!("cat {rows} pool/gallery/.uploads.standby-*/last"));
     let mut numbers = found.stdout.lines().filter_map(|line| line.parse().ok());

@@ -56,7 +56,7 @@ fn server_options(command: &str) -> Option<Vec<&str>> {
 
 /// Returns the id of a server process on a data directory. PostgreSQL makes that its working directory.
 pub(super) async fn server_process(folder: &Path) -> Result<Option<u32>, EngineError> {
-    // The lock file proves nothing: a server keeps running for up to a minute after it is deleted.
+    // Do not rely on `postmaster.pid`: a server can outlive that file by up to a minute.
     let unreadable = |error| unverified(format!("cannot read `/proc`: {error}"));
     let mut processes = fs::read_dir("/proc").await.map_err(unreadable)?;
     while let Some(process) = processes.next_entry().await.map_err(unreadable)? {
