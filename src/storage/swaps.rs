@@ -39,6 +39,8 @@ pub(crate) struct Swaps {
     writing: Mutex<()>,
     /// The size of each folder that did not fit on the other disk.
     oversized: Mutex<BTreeMap<PathBuf, (Instant, u64)>>,
+    /// Why the last attempt to end each swap failed.
+    failures: Mutex<BTreeMap<PathBuf, String>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -77,8 +79,8 @@ impl Swaps {
         let pending = read.map(Option::unwrap_or_default).map_err(|error| {
             format!("cannot read `{}` ({error}); repair it, and restart the agent", file.display())
         });
-        let (claimed, writing, oversized) = Default::default();
-        Self { file, pending: Mutex::new(pending), claimed, writing, oversized }
+        let (claimed, writing, oversized, failures) = Default::default();
+        Self { file, pending: Mutex::new(pending), claimed, writing, oversized, failures }
     }
 
     /// Fails if a path without links is in either folder of an unfinished swap.
@@ -86,7 +88,7 @@ impl Swaps {
         let pending = self.all()?;
         let mut all = pending.iter();
         match all.find(|(mount, swap)| path.starts_with(mount) || path.starts_with(&swap.other)) {
-            Some((mount, _)) => Err(busy(mount)),
+            Some((mount, _)) => Err(self.busy(mount)),
             None => Ok(()),
         }
     }
@@ -102,7 +104,7 @@ impl Swaps {
     ///
     /// If a disk fails or lacks the space. [`Swaps::check`] then fails until the swap is undone or completed.
     pub(crate) fn exchange(&self, mount: &Path, other: &Path) -> io::Result<()> {
-        let _claim = self.claim(mount).ok_or_else(|| busy(mount))?;
+        let _claim = self.claim(mount).ok_or_else(|| self.busy(mount))?;
         self.check(mount)?;
         self.check(other)?;
         let swap = self.begin(mount, other)?;
@@ -150,8 +152,17 @@ impl Swaps {
         self.store(mount, Some(&Swap { stage: Stage::Committed, ..swap }))
     }
 
-    /// Ends a swap from whichever stage it has reached. Can be repeated after a crash at any point.
+    /// Like [`Self::try_settle`], and keeps a failure for [`Self::check`] to report.
     fn settle(&self, mount: &Path) -> io::Result<()> {
+        let result = self.try_settle(mount);
+        let mut failures = lock(&self.failures);
+        failures.remove(mount);
+        failures.extend(result.as_ref().err().map(|error| (mount.to_owned(), error.to_string())));
+        result
+    }
+
+    /// Ends a swap from whichever stage it has reached. Can be repeated after a crash at any point.
+    fn try_settle(&self, mount: &Path) -> io::Result<()> {
         let Some(swap) = self.all()?.remove(mount) else { return Ok(()) };
         let spare = swap.spare();
         check_disk(spare.parent().unwrap_or(&spare), &swap.marks[1])?;
@@ -193,6 +204,15 @@ impl Swaps {
         Err(io::Error::new(io::ErrorKind::StorageFull, message))
     }
 
+    fn busy(&self, mount: &Path) -> io::Error {
+        let state = match lock(&self.failures).get(mount) {
+            Some(reason) => format!("cannot be replaced: {reason}"),
+            None => "are being replaced".to_owned(),
+        };
+        let message = format!("the files in `{}` {state}", mount.display());
+        io::Error::new(io::ErrorKind::ResourceBusy, message)
+    }
+
     fn all(&self) -> io::Result<BTreeMap<PathBuf, Swap>> {
         lock(&self.pending).clone().map_err(io::Error::other)
     }
@@ -220,11 +240,6 @@ impl Swap {
         name.extend([self.other.file_name().unwrap_or_default(), ".muster-swap".as_ref()]);
         self.other.with_file_name(name)
     }
-}
-
-fn busy(mount: &Path) -> io::Error {
-    let message = format!("the files in `{}` are being replaced", mount.display());
-    io::Error::new(io::ErrorKind::ResourceBusy, message)
 }
 
 /// Fails if a mount point has no room for this many more bytes.

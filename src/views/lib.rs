@@ -1,6 +1,7 @@
 //! Pure functions from the state of a cluster to the responses of the API. This file describes apps and their replicas.
 
 mod age;
+pub mod arrivals;
 mod autoscaling;
 mod completion;
 pub mod data_loss;
@@ -362,6 +363,7 @@ fn assigned_view(
         shown.reason = Some("its host has not reported a status yet".to_owned());
     }
     shown.reason = shares::explain(view, assignment).or(shown.reason);
+    arrivals::annotate(view, assignment, &mut shown);
     missing_data::annotate(view, revision, assignment, &mut shown);
     shown
 }

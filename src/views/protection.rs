@@ -10,7 +10,6 @@ use muster_api::{
 };
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
-use muster_logic::volumes::moves::{self, Move};
 use muster_logic::volumes::protection::{self, Blocker, DataSet, Proposal, Survey, is_host_path};
 use muster_logic::volumes::standby::{groups, keepers};
 use muster_logic::volumes::uses::holder;
@@ -293,21 +292,8 @@ pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
 
 /// Reports moves that services are waiting for, and data that an interrupted one has left on two hosts.
 pub fn move_findings(view: &ClusterView<'_>) -> Vec<Finding> {
-    let moving = moves::in_progress(view);
-    let finding = |one: &Move| {
-        let (name, from, to) = (&one.spec.name, view.host_name(&one.from), view.host_name(&one.to));
-        let remedy = format!(
-            "if that takes too long, check that both hosts are up and that no other container on `{from}` uses it, \
-             or cancel with `{}`",
-            one.cancel_command(view)
-        );
-        Finding::warning(
-            "volumes",
-            format!("`{name}` is still moving from `{from}` to `{to}`"),
-            remedy,
-        )
-    };
-    if moving.is_empty() { split_data_findings(view) } else { moving.iter().map(finding).collect() }
+    let moving = crate::arrivals::moving(view);
+    if moving.is_empty() { split_data_findings(view) } else { moving }
 }
 
 fn split_data_findings(view: &ClusterView<'_>) -> Vec<Finding> {

@@ -24,7 +24,7 @@ use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
 use muster_views::standby_health::{Overdue, overdue, without_failover};
-use muster_views::{missing_data, protection, whatif, witness};
+use muster_views::{arrivals, missing_data, protection, whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -49,6 +49,7 @@ impl Checks for Agent {
         }
         all.extend(cluster.core.query(|core| witness::findings(&core.view())).await?);
         all.extend(cluster.core.on_snapshot(|core| protection::move_findings(&core.view())).await?);
+        all.extend(cluster.core.query(|core| arrivals::takeover_findings(&core.view())).await?);
         for volume in cluster.core.query(|core| without_failover(&core.view())).await? {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");

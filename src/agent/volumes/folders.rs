@@ -20,14 +20,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut last_error = None;
     loop {
         // A disk can be unmounted at any time.
         let folders = cluster.storage.folders();
         let has_folders = !folders.all().is_empty() || !folders.blocked().is_empty();
         cluster.core.pause_or_poll(POLL_INTERVAL, has_folders).await;
-        if let Err(error) = cluster.storage.recover_folders().await {
+        let error = cluster.storage.recover_folders().await.err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             tracing::error!(%error, "cannot recover a mount point whose files were being replaced");
         }
+        last_error = error;
         cluster.update_folders().await;
     }
 }

@@ -1,12 +1,13 @@
 //! Completes moves to this host without waiting for a container or for the command line.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
 
-use muster_logic::core::Core;
+use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::handover;
 use muster_logic::volumes::moves::{self, Move};
@@ -32,14 +33,21 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 tracing::info!(volume, reason, "cannot remove the copy of a cancelled move yet");
             }
         }
+        let mut failures = BTreeMap::new();
         for (one, address) in ready {
             let volume = one.spec.name.clone();
             let result = cluster.finish_move(one, address).await;
             cluster.observer.observe().await;
             if let Err(Failure { reason, .. }) = result {
                 tracing::warn!(volume, reason, "cannot complete the move of a volume");
-                tokio::time::sleep(RETRY_DELAY).await;
+                failures.insert(moves::incoming(&volume), reason);
             }
+        }
+        if let Err(reason) = cluster.report_failures(&failures).await {
+            tracing::info!(reason, "cannot report failed moves yet");
+        }
+        if !failures.is_empty() {
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -60,6 +68,23 @@ fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) 
 }
 
 impl Cluster {
+    /// Publishes why partial copies cannot be completed, and withdraws the reasons for all others.
+    async fn report_failures(&self, failures: &BTreeMap<String, String>) -> Result<(), String> {
+        let query =
+            |core: &Core| core.state().standbys_of(core.me()).map(|own| own.stalled.clone());
+        let reported = self.core.query(query).await.map_err(|error| error.message)?;
+        let reported = reported.unwrap_or_default();
+        let names = reported.keys().filter(|name| !failures.contains_key(*name));
+        for name in names.filter(|name| moves::destination(name).is_some()).chain(failures.keys()) {
+            let reason = failures.get(name);
+            if reason != reported.get(name) {
+                super::commit(&self.core, StandbyEvent::Stalled(name.clone(), reason.cloned()))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Removes an incomplete copy, which tells its source that it still has the current one.
     async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
         let (storage, _guard) = (&self.storage, self.mover.try_lock(name)?);

@@ -58,10 +58,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let next = due.fold(polled + POLL_INTERVAL, Instant::min);
         // Both branches are cancel-safe.
         let ended = tokio::select! {
-                    () = sleep_until(next), if has_work => None,
-        () = cluster.core.pause(POLL_INTERVAL), if !has_work => None,
-                    Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
-                };
+            () = sleep_until(next), if has_work => None,
+            () = cluster.core.pause(POLL_INTERVAL), if !has_work => None,
+            Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
+        };
         if let Some(ended) = ended {
             let Ok(Some((name, schedule))) = ended else { return };
             schedules.insert(name, schedule);
@@ -87,7 +87,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
             if let Err(failure) = takeover::complete(&cluster.storage, agent, app, promotion).await
             {
-                log(&failure.reason);
+                tracing::warn!(%app, reason = failure.reason, "cannot complete a failover yet");
             }
             cluster.observer.observe().await;
         }

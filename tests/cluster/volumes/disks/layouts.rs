@@ -32,6 +32,12 @@ fn protect_and_move(cluster: &Cluster, app: &App<'_>) {
     app.await_copy("h2", "three");
 }
 
+/// Waits until `doctor` reports a problem with a text.
+#[track_caller]
+fn await_problem(cluster: &Cluster, host: &str, text: &str) {
+    await_output(cluster, host, "MUSTER doctor | grep ^problem", text);
+}
+
 #[test]
 fn mount_point_is_backed_up_moved_and_taken_over() {
     let cluster = &with_disks(2, &["busybox:1", RESTIC]);
@@ -67,11 +73,13 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     sh(cluster, "h1", &format!("cd {DATASET} && mkdir many && cd many && seq 3000 | xargs touch"))
         .success();
     mv("h2");
-    wait_for("the install has failed", LONG_TIMEOUT, || {
-        cluster.output_of("h2", "agent").contains("No space left on device")
-    });
-    sh(cluster, "h1", &format!("MUSTER volume mv {DATASET} h1")).success();
+    app.await_waiting("No space left on device");
+    let cancel = format!("volume mv {DATASET} h1");
+    assert!(app.reason("h1").contains(&cancel));
+    await_problem(cluster, "h1", "cannot move from `h1` to `h2`");
+    sh(cluster, "h1", &format!("MUSTER {cancel}")).success();
     app.assert_runs("h1", "big many one");
+    assert_eq!(app.reason("h1"), "");
 
     grow(10);
     let protect = format!("rm -r {DATASET}/many; MUSTER volume protect -y --every 10s");
@@ -88,6 +96,26 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     cluster.await_alive("h2", 1);
     await_output(cluster, "h2", "MUSTER volume promote -y dataset && echo done", "done");
     app.assert_runs("h2", "big one");
+}
+
+#[test]
+fn failover_that_cannot_be_installed_is_a_problem_until_it_completes() {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    cluster.control(&["disk", "h2", DATASET, "add", "8"]);
+    let app = App::start(cluster, "dataset", "./data:/data", "");
+    sh(cluster, "h1", "MUSTER volume protect -y --every 10s").success();
+    app.await_copy("h2", "one");
+    cluster.control(&["kill", "h1"]);
+    cluster.await_alive("h2", 1);
+    sh(cluster, "h2", &format!("mount -o remount,ro {DATASET}")).success();
+    await_output(cluster, "h2", "MUSTER volume promote -y --detach dataset && echo done", "done");
+    let problem = "from `h1` to `h2` is not complete";
+    await_problem(cluster, "h2", problem);
+    wait_for("`ps` has the reason", SHORT_TIMEOUT, || app.reason("h2").contains("Read-only"));
+
+    sh(cluster, "h2", &format!("mount -o remount,rw {DATASET}")).success();
+    app.assert_runs("h2", "one");
+    assert!(!sh(cluster, "h2", "MUSTER doctor").stdout.contains(problem));
 }
 
 #[test]
