@@ -89,7 +89,10 @@ fn restore_asks_before_replacing_data() {
     let cluster = cluster();
     cluster.succeeds("up -d");
     cluster.run("restore shop").assert_exit(1, "will be replaced");
-    cluster.succeeds("restore shop --dry-run");
+    let partial = "the other data of app `shop` stays as it is now";
+    assert!(cluster.run("restore shop --dry-run --volume data").stderr.contains(partial));
+    let whole = cluster.run("restore shop --dry-run");
+    assert!(whole.code == 0 && !whole.stderr.contains(partial), "{whole:?}");
     assert_eq!(cluster.agent.state().restored_volumes, []);
     let restored = cluster.run("restore shop -y --at aaaa1111 --volume data --host alpha");
     assert!(restored.stderr.ends_with("restored 1 volume\n"), "{restored:?}");

@@ -84,6 +84,9 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
             .printer
             .say(&format!("volume `{volume}` has no matching backup and is left unchanged"));
     }
+    if let Some(warning) = partial_warning(&preview, &plan, &client).await {
+        context.printer.warn(&warning);
+    }
     if args.dry_run {
         return Ok(Outcome::Done);
     }
@@ -118,6 +121,29 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
     let volumes = restored.volumes.iter().map(|volume| (&volume.volume, &volume.host));
     args.wait.until_running(&AppName::new(request.app), volumes, None, context).await?;
     Ok(Outcome::Done)
+}
+
+/// Warns if `--volume` replaces only a part of an app's data, such as its database without the files that it lists.
+async fn partial_warning(
+    request: &RestoreVolumes,
+    plan: &VolumesRestored,
+    client: &Client,
+) -> Option<String> {
+    if request.volume.is_none() || !plan.volumes.iter().any(|volume| volume.replaces) {
+        return None;
+    }
+    let whole = client.restore_volumes(&RestoreVolumes { volume: None, ..request.clone() }).await;
+    let is_chosen = |name: &String| plan.volumes.iter().any(|chosen| chosen.volume == *name);
+    let is_everything = whole.is_ok_and(|whole| {
+        whole.without.is_empty() && whole.volumes.iter().all(|other| is_chosen(&other.volume))
+    });
+    (!is_everything).then(|| {
+        format!(
+            "the other data of app `{}` stays as it is now, and may not match; without `--volume`, all of it is \
+             restored from one moment",
+            request.app
+        )
+    })
 }
 
 /// Resolves a folder such as `./data` to its name in backups. Other names are returned unchanged.
