@@ -1,6 +1,8 @@
 //! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
 //! another one continued. Pure.
 
+use std::collections::BTreeMap;
+
 use crate::format_age;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
@@ -8,9 +10,11 @@ use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
-use muster_logic::volumes::standby::{automatic_successor, groups, successor};
+use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_logic::volumes::witness::report_of;
-use muster_model::{AppName, Plan, SealedRevision, Takeover, Waiting, WallSeconds};
+use muster_model::{
+    AppName, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, is_within,
+};
 
 /// Seconds for which a takeover is mentioned.
 const RECENT_SECONDS: u64 = 24 * 3600;
@@ -48,12 +52,13 @@ pub(super) fn annotate_standbys(
 ) {
     let Some(plan) = plan.filter(|plan| !plan.pins.is_empty()) else { return };
     for group in groups(revision) {
-        let takeover = group.volumes.keys().find_map(|volume| plan.takeovers.get(volume));
         let from = group.host(&plan.pins);
-        let takeover = takeover.filter(|takeover| {
+        let is_recent = |takeover: &&Takeover| {
             let is_current = !takeover.moved && from == Some(&takeover.host);
             is_current && wall.0.saturating_sub(takeover.at.0) < RECENT_SECONDS
-        });
+        };
+        let takeovers = group.volumes.keys().filter_map(|name| plan.takeovers.get_key_value(name));
+        let takeovers = BTreeMap::from_iter(takeovers.filter(|(_, takeover)| is_recent(takeover)));
         let number = group.last_takeover(view);
         let source = group.source(view, &plan.pins);
         let (is_interrupted, from) = (source.as_ref() != from, source.as_ref());
@@ -91,7 +96,9 @@ pub(super) fn annotate_standbys(
                     None => format!("; `muster volume promote {name}` fails over to {copy}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);
-            } else if let Some(takeover) = takeover {
+            } else if let Some(takeover) =
+                takeover_of(revision, &group, &replica.replica.service, &takeovers)
+            {
                 let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
@@ -105,5 +112,59 @@ pub(super) fn annotate_standbys(
                 });
             }
         }
+    }
+}
+
+/// Returns the takeover that affected a service. Its set may also have data that has only joined it since.
+fn takeover_of<'p>(
+    revision: &SealedRevision,
+    group: &Group,
+    service: &ServiceName,
+    takeovers: &BTreeMap<&String, &'p Takeover>,
+) -> Option<&'p Takeover> {
+    let first = *takeovers.values().next()?;
+    let mounted = revision.mounted_data(revision.deployment(service)?);
+    let is_mounted = |volume: &&String| {
+        mounted.iter().any(|data| is_within(data.path.as_ref().unwrap_or(&data.name), volume))
+    };
+    let own = Vec::from_iter(group.volumes.keys().filter(is_mounted));
+    // Its file does not name anonymous volumes.
+    if own.is_empty() {
+        Some(first)
+    } else {
+        own.iter().find_map(|name| takeovers.get(name).copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{Cluster, host, mounting, revision, volume};
+    use muster_model::StandbyRules;
+
+    #[test]
+    fn service_that_joined_a_set_after_its_takeover_has_lost_nothing() {
+        let services = [
+            ("db", mounting(&[volume("data")])),
+            ("files", mounting(&[volume("files")])),
+            ("backup", mounting(&[volume("data"), volume("files")])),
+        ];
+        let mut shop = revision(1, &services);
+        shop.volumes.values_mut().for_each(|spec| spec.standby = Some(StandbyRules::default()));
+        let cluster = Cluster::running(1, shop);
+        let takeover = serde_json::json!({
+            "number": 1, "host": host(1), "from": host(2), "copied": 70, "at": 100, "sequence": 1,
+        });
+        let takeovers =
+            [("shop_data".to_owned(), serde_json::from_value(takeover).unwrap())].into();
+        let plan = Plan { takeovers, ..cluster.current() };
+        let noted = cluster.look(|view| {
+            let (shop, now) = (view.state.winner(&plan.app).unwrap(), WallSeconds(110));
+            let mut replicas = crate::replicas(view, shop, Some(&plan), now);
+            annotate_standbys(view, shop, Some(&plan), now, &mut replicas);
+            replicas.retain(|replica| replica.reason.iter().any(|it| it.contains("failed over")));
+            Vec::from_iter(replicas.iter().map(|replica| replica.replica.service.to_string()))
+        });
+        assert_eq!(noted, ["backup", "db"]);
     }
 }

@@ -334,7 +334,13 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
     let copies = own.into_iter().flat_map(|own| &own.copies);
     let descriptions = copies.map(|(name, copy)| {
         let age = muster_views::format_age(now.0.saturating_sub(copy.at.0));
-        (name.clone(), format!("standby copy from `{}`, {age} old", view.host_name(&copy.from)))
+        let mut text = format!("standby copy from `{}`, {age} old", view.host_name(&copy.from));
+        // A copy is named after only one of its volumes.
+        if copy.volumes.len() > 1 {
+            let volumes = Vec::from_iter(copy.volumes.iter().map(String::as_str));
+            text = format!("{text}, with `{}`", volumes.join("`, `"));
+        }
+        (name.clone(), text)
     });
     descriptions.collect()
 }
