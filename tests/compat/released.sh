@@ -48,9 +48,10 @@ fetch_source() {
   git -C "$REPOSITORY" archive "$commit" | tar -x --touch -C "$SOURCE"
 }
 
+# Git must not find this repository, whose commit the release would report as its own.
 in_source() { # ARGUMENT… of cargo
-  (cd "$SOURCE" && CARGO_TARGET_DIR=$CACHE/target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 \
-    CARGO_PROFILE_TEST_DEBUG=0 "${CARGO:-cargo}" "$@" 9>&-)
+  (cd "$SOURCE" && GIT_CEILING_DIRECTORIES=$CACHE CARGO_TARGET_DIR=$CACHE/target CARGO_INCREMENTAL=0 \
+    CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_TEST_DEBUG=0 "${CARGO:-cargo}" "$@" 9>&-)
 }
 
 cmd_program() {

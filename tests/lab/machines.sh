@@ -79,19 +79,22 @@ install_system() { # ROOT PACKAGE…
 
 build_image() { # FOLDER PACKAGE…
   if [[ -d $1 ]]; then return; fi
-  mkdir -p "$LAB/cache"
   rm -rf --one-file-system "$1.new"
   unshare --mount --pid --fork --kill-child --propagation private -- bash "$SELF" __install "$1.new" "${@:2}" \
     >"$1.log" 2>&1 || fail "cannot build the image: $(tail -n 5 "$1.log")"
   mv "$1.new" "$1"
 }
 
-cmd_image() {
+# A subshell, which releases the lock before any machine could inherit it.
+cmd_image() (
+  mkdir -p "$LAB/cache"
+  exec 9>"$IMAGE.lock"
+  flock 9
   build_image "$IMAGE" "${PACKAGES[@]}"
   if [[ -z $VIRTUAL ]]; then return; fi
   command -v qemu-system-x86_64 >/dev/null || fail "a virtual machine needs the package qemu-system-x86"
   build_image "$IMAGE-virtual" "${PACKAGES[@]}" "${VIRTUAL_PACKAGES[@]}"
-}
+)
 
 # --- a machine ----------------------------------------------------------------------------------
 
