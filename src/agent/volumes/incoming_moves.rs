@@ -23,6 +23,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    // The causes of an earlier agent's failures may be gone, and the next attempt can take long.
+    cluster.report_failures(&BTreeMap::new()).await;
     let mut is_moving = false;
     loop {
         cluster.core.pause_or_poll(POLL_INTERVAL, is_moving).await;
@@ -43,9 +45,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 failures.insert(moves::incoming(&volume), reason);
             }
         }
-        if let Err(reason) = cluster.report_failures(&failures).await {
-            tracing::info!(reason, "cannot report failed moves yet");
-        }
+        cluster.report_failures(&failures).await;
         if !failures.is_empty() {
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -69,20 +69,20 @@ fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) 
 
 impl Cluster {
     /// Publishes why partial copies cannot be completed, and withdraws the reasons for all others.
-    async fn report_failures(&self, failures: &BTreeMap<String, String>) -> Result<(), String> {
+    async fn report_failures(&self, failures: &BTreeMap<String, String>) {
         let query =
             |core: &Core| core.state().standbys_of(core.me()).map(|own| own.stalled.clone());
-        let reported = self.core.query(query).await.map_err(|error| error.message)?;
-        let reported = reported.unwrap_or_default();
+        let Ok(reported) = self.core.query(query).await.map(Option::unwrap_or_default) else {
+            return;
+        };
         let names = reported.keys().filter(|name| !failures.contains_key(*name));
-        for name in names.filter(|name| moves::destination(name).is_some()).chain(failures.keys()) {
-            let reason = failures.get(name);
-            if reason != reported.get(name) {
-                super::commit(&self.core, StandbyEvent::Stalled(name.clone(), reason.cloned()))
-                    .await?;
+        let names = names.filter(|name| moves::destination(name).is_some()).chain(failures.keys());
+        for name in names.filter(|name| failures.get(*name) != reported.get(*name)) {
+            let event = StandbyEvent::Stalled(name.clone(), failures.get(name).cloned());
+            if let Err(reason) = super::commit(&self.core, event).await {
+                tracing::info!(reason, "cannot report the state of a move yet");
             }
         }
-        Ok(())
     }
 
     /// Removes an incomplete copy, which tells its source that it still has the current one.
