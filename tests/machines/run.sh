@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Follows the guides from a laptop, on three fresh Debian machines with a firewall (`tests/lab/machines.sh`). Only
-# `muster host add` sets them up, so the agent runs under its real unit.
+# `muster host add` sets them up, so the agent runs under its real unit. Tours that run at the same time need different
+# values of MUSTER_MACHINES_NAME.
 set -euo pipefail
 
 HERE=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
@@ -16,7 +17,7 @@ source "$HERE/readme.sh"
 source "$HERE/traffic.sh"
 source "$HERE/updates.sh"
 WORK=$(mktemp -d)
-export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
+export MUSTER_MACHINES_NAME=${MUSTER_MACHINES_NAME:-tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}}
 
 machines() { "$LAB_SCRIPTS/machines.sh" "$@"; }
 on() { machines ssh "$@"; }
