@@ -11,6 +11,7 @@ use muster_compose::project::Project;
 pub(super) fn add_notes(project: &Project, notes: &mut Notes) {
     visit(project, &mut |path, row| add_note(path, &row.cluster, notes));
     crate::extensions::update::add_notes(project, notes);
+    crate::extensions::typos::add_notes(project, notes);
 }
 
 fn add_note(path: &str, cell: &Cell, notes: &mut Notes) {

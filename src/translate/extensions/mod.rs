@@ -19,3 +19,4 @@ pub mod workload;
 mod format;
 mod scalars;
 pub(crate) mod schema;
+pub(crate) mod typos;

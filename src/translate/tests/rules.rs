@@ -283,6 +283,32 @@ fn standby_copies_are_read_from_volumes() {
 }
 
 #[test]
+fn misspelt_and_misplaced_extension_keys_are_reported() {
+    let mount = json!({"type": "volume", "source": "data", "target": "/data", "x-Standby": true});
+    let service = json!({
+        "image": "x", "volumes": [mount], "x-ingres": "a.de", "x-standby": true, "x-casaos": {},
+    });
+    let file = json!({
+        "name": "app",
+        "services": {"db": service},
+        "volumes": {"data": {"x-stanby": true, "x-backup": false}},
+        "x-backups": {"image": "x"},
+    });
+    let notes = translate(&project(file), &context()).notes;
+    let ignored = notes.iter().filter(|note| note.verdict == Verdict::Ignored);
+    let found = ignored.map(|note| (note.path.as_str(), note.remedy.as_deref().unwrap()));
+    assert_eq!(
+        Vec::from_iter(found),
+        [
+            ("services.db.x-ingres", "did you mean `x-ingress`?"),
+            ("services.db.x-standby", "set it on a volume or a bind mount"),
+            ("services.db.volumes[0].x-Standby", "did you mean `x-standby`?"),
+            ("volumes.data.x-stanby", "did you mean `x-standby`?"),
+        ]
+    );
+}
+
+#[test]
 fn ports_are_published_as_configured() {
     let port = |published, target| PublishedPort {
         host_ip: None,

@@ -1,0 +1,40 @@
+//! Finds `x-` keys that were probably meant for muster, but have no effect. Compose accepts any such key, so a typo would
+//! otherwise go unnoticed. Values are checked by the module of each key.
+
+use super::{schema, standby};
+use crate::verdict::{Notes, Verdict};
+use muster_compose::nearest;
+use muster_compose::project::Project;
+
+/// Skips the top level, where `x-` keys with any name hold anchors.
+pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
+    for (name, service) in &project.services {
+        let path = format!("services.{name}");
+        check_spelling(&path, service.other.keys(), notes);
+        if service.other.contains_key(standby::KEY) {
+            let (key, remedy) = (standby::KEY, "set it on a volume or a bind mount");
+            notes.add(format!("{path}.{key}"), Verdict::Ignored, "it is set on a service", remedy);
+        }
+        for (index, mount) in service.volumes.iter().enumerate() {
+            check_spelling(&format!("{path}.volumes[{index}]"), mount.other.keys(), notes);
+        }
+    }
+    for (name, job) in &project.jobs {
+        let keys = job.as_object().into_iter().flat_map(|job| job.keys());
+        check_spelling(&format!("jobs.{name}"), keys, notes);
+    }
+    for (name, volume) in &project.volumes {
+        check_spelling(&format!("volumes.{name}"), volume.other.keys(), notes);
+    }
+}
+
+fn check_spelling<'k>(path: &str, keys: impl Iterator<Item = &'k String>, notes: &mut Notes) {
+    for key in keys.filter(|key| key.starts_with("x-")) {
+        let known = schema::keys().into_iter().map(|(known, _)| known);
+        if let Some(meant) = nearest(key, known).filter(|meant| meant != key) {
+            let reason = "muster does not recognize this key";
+            let remedy = format!("did you mean `{meant}`?");
+            notes.add(format!("{path}.{key}"), Verdict::Ignored, reason, &remedy);
+        }
+    }
+}
