@@ -37,6 +37,9 @@ pub enum Absence {
     /// Nothing, or only an empty folder, is in its place on this disk.
     #[error("has disappeared from the disk `{0}`")]
     Gone(String),
+    /// It is on this disk, which was mounted after Docker had read its volumes.
+    #[error("is on the disk `{0}`, but Docker only finds it after `systemctl restart docker`")]
+    UnknownToDocker(String),
     /// Other files are in its place on this disk.
     #[error("has been replaced by other files on the disk `{0}`")]
     Replaced(String),
@@ -68,6 +71,7 @@ impl Absence {
         match self {
             Self::NotMounted(_)
             | Self::AwaitsDisk(_)
+            | Self::UnknownToDocker(_)
             | Self::ReadOnly(_)
             | Self::Unreadable(..) => true,
             Self::Gone(_)
@@ -133,6 +137,7 @@ impl Identity {
             }
             _ if !is_mounted(&disk, &mounts) => Absence::NotMounted(disk),
             (Some(Likeness::Older), _) if !is_copy => Absence::Older(disk),
+            (_, None) if path.is_none() && self.is_in_place() => Absence::UnknownToDocker(disk),
             (_, None) => Absence::Gone(disk),
             (_, Some(real)) => match disk_of(&real, &mounts)? {
                 (other, formatted) if (&other, formatted) != (&disk, self.formatted) => {

@@ -219,6 +219,26 @@ fn existing_container_waits_for_its_anonymous_volume() {
 }
 
 #[test]
+fn volumes_that_arrive_after_docker_has_started_ask_for_its_restart() {
+    let cluster = &with_disks(1, &["busybox:1"]);
+    let app = App::start(cluster, "late", "'data:/data'", "volumes: {data: }\n");
+    let in_docker =
+        |line: &str| sh(cluster, "h1", &format!("cd /var/lib/docker && {line} && sync"));
+    let restart = || {
+        cluster.control(&["kill", "h1"]);
+        cluster.boot("h1");
+    };
+    in_docker("mv volumes away").success();
+    restart();
+    app.await_waiting("has disappeared");
+
+    in_docker("mv volumes empty && mv away volumes").success();
+    app.await_waiting("restart docker");
+    restart();
+    app.assert_runs("h1", "one");
+}
+
+#[test]
 fn lost_originals_never_empty_their_copies() {
     let cluster = &Cluster::with_images(2, &["busybox:1"]);
     // As Docker leaves it after a boot without the disk.
