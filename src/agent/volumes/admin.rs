@@ -340,6 +340,13 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
             let volumes = Vec::from_iter(copy.volumes.iter().map(String::as_str));
             text = format!("{text}, with `{}`", volumes.join("`, `"));
         }
+        let host = copy.volumes.first().and_then(|volume| {
+            let pinned = view.plans.values().find_map(|plan| plan.pins.get(volume));
+            pinned.filter(|host| view.has_volume(host, volume))
+        });
+        if let Some(host) = host.filter(|host| **host != copy.from && *host != view.me) {
+            text = format!("{text}; unusable until it is updated from `{}`", view.host_name(host));
+        }
         (name.clone(), text)
     });
     descriptions.collect()

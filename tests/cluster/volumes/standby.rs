@@ -119,6 +119,26 @@ fn database_fails_over_to_its_standby() {
 }
 
 #[test]
+fn copy_follows_a_move_without_waiting_for_its_interval() {
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \
+                volumes: ['data:/data']}}\nvolumes: {data: {x-standby: {every: 1h}}}\n";
+    let folder = cluster.up("h1", "shop", text, &[]);
+    let (old, all) = (cluster.host_of("db"), ["h1", "h2", "h3"]);
+    let await_copy_from = |host: &str| {
+        wait_for(&format!("there is a copy from {host}"), LONG_TIMEOUT, || {
+            let list = cluster.muster("h1", &["volume", "ls"]).success();
+            list.contains(&format!("standby copy from `{host}`"))
+        });
+    };
+    await_copy_from(&old);
+    let is_spare = |host: &&str| cluster.docker(host, &["volume", "ls", "-q"]).trim().is_empty();
+    let new = all.into_iter().find(is_spare).expect("one host has neither data nor a copy");
+    cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", new]).success();
+    await_copy_from(new);
+}
+
+#[test]
 fn stopped_container_on_an_old_copy_does_not_block_a_takeover() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \

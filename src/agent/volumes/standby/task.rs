@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::volumes::send;
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::work::{Former, Order, Work, orphan_reason, work};
-use muster_model::{PullPolicy, StandbyCopy};
+use muster_model::{HostId, PullPolicy, StandbyCopy};
 use muster_storage::aside::{Reason, set_aside, set_folder_aside};
 use muster_storage::copies::{CopyLocation, KEY, name_of};
 
@@ -33,8 +33,16 @@ struct Schedule {
     baseline: Option<Baseline>,
     /// Since when updates have been failing, other than because services could not be paused.
     failing_since: Option<Instant>,
-    /// What the last update tried to copy. Data that joins or leaves does not wait for the next one.
-    volumes: BTreeSet<String>,
+    /// What the last update tried to copy. A copy of anything else cannot take over, so a change does not wait for the
+    /// next update.
+    source: Option<Source>,
+}
+
+/// The volumes of a copy, their host, and the number of their last takeover.
+type Source = (BTreeSet<String>, HostId, u64);
+
+fn source_of(order: &Order) -> Source {
+    (order.volumes.clone(), order.from.clone(), order.number)
 }
 
 /// Runs until the agent stops.
@@ -110,7 +118,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let schedule = schedules.entry(order.name.clone()).or_default();
             // The interval may have become shorter.
             let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
-            let has_changed = schedule.volumes != order.volumes;
+            let has_changed = schedule.source != Some(source_of(&order));
             if !schedule.is_running && (has_changed || schedule.due.is_none_or(is_due)) {
                 let last = std::mem::replace(
                     schedule,
@@ -174,17 +182,8 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
             (retry.max(Instant::now()), None, Some(since))
         }
     };
-    (
-        order.name,
-        Schedule {
-            is_running: false,
-            due: Some(due),
-            usual,
-            baseline,
-            failing_since,
-            volumes: order.volumes,
-        },
-    )
+    let (due, source) = (Some(due), Some(source_of(&order)));
+    (order.name, Schedule { is_running: false, due, usual, baseline, failing_since, source })
 }
 
 /// Returns the age of a copy at which an update has to start, so that it ends before that age reaches `every`. Keeps a
