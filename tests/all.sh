@@ -10,8 +10,9 @@ export CI=true
 
 # Prints a hash of all files that Git does not ignore, committed or not.
 fingerprint() {
-  local -x GIT_INDEX_FILE=$PWD/$RESULTS/index
-  git read-tree HEAD && git add --all && git write-tree
+  # Another run may be going on, or have been killed while it held the lock of its index.
+  local -x GIT_INDEX_FILE=$PWD/$RESULTS/index.$$
+  git read-tree HEAD && git add --all && git write-tree && rm "$GIT_INDEX_FILE"
 }
 
 # Prints `RESULT SECONDS` of a part, if it has run on these files.
