@@ -157,11 +157,13 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Gives known hosts time to respond after this agent's start, because all of them count as dead until then.
+    /// Gives known hosts time to respond after this agent's start. Until then, they count as dead, and their replicas
+    /// as not running.
     pub(super) async fn await_members(&self) {
         let are_silent = |core: &Core| {
             let mut members = core.membership().members().values();
             members.any(|member| member.liveness == Liveness::Dead && !member.gone)
+                || !core.has_caught_up()
         };
         while self.started.elapsed() < PEER_DISCOVERY_TIMEOUT
             && self.core.query(are_silent).await.unwrap_or(false)

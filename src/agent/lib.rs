@@ -195,7 +195,14 @@ async fn run_once(
         None => None,
     };
     agent.resume().await?;
-    listener.serve(Arc::new(agent.clone()), &supervisor);
+    let (backend, tasks) = (agent.clone(), supervisor.clone());
+    // Clients wait in the socket's backlog in the meantime.
+    supervisor.spawn_until_stop("api start", async move {
+        if let Ok(cluster) = backend.cluster() {
+            cluster.await_members().await;
+        }
+        listener.serve(Arc::new(backend), &tasks);
+    });
     if let Some(scraped) = scraped {
         scraped.serve(Arc::new(agent.clone()), &supervisor);
     }

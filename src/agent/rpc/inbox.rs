@@ -59,7 +59,13 @@ impl Inbox {
                         refused.into_inner().close();
                     }
                 }
-                Incoming::Call { caller, stream } => calls.answer(caller, stream),
+                Incoming::Call { caller, stream } => {
+                    let (calls, cluster) = (calls.clone(), Arc::clone(&self.cluster));
+                    self.cluster.supervisor.spawn_until_stop("call", async move {
+                        cluster.await_members().await;
+                        calls.answer(caller, stream);
+                    });
+                }
                 Incoming::Enrol { id, address, invitation, reply } => {
                     let (agent, cluster) = (self.agent.clone(), Arc::clone(&self.cluster));
                     self.cluster.supervisor.spawn_until_stop("enrol", async move {

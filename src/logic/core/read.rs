@@ -58,6 +58,12 @@ impl Core {
         self.observed
     }
 
+    /// Returns true once another member has shared its state, or none has done so in time. Until then, this host only
+    /// knows what it had stored, which lacks the status of other hosts' replicas.
+    pub fn has_caught_up(&self) -> bool {
+        self.last >= self.settle_until
+    }
+
     /// Returns the same core with another quarantine, and derives everything again.
     #[must_use]
     pub fn with_quarantine(&self, quarantine: BTreeSet<Suspect>) -> Self {

@@ -1,4 +1,4 @@
-//! Commands that reach an agent after it has restarted, but before Docker has listed its containers.
+//! Commands that reach an agent after it has restarted, but before it has heard from Docker or from other hosts.
 
 use std::time::Duration;
 
@@ -40,4 +40,19 @@ fn exec_cp_and_logs_wait_until_a_restarted_agent_knows_its_containers() {
         let output = cluster.output_of("h1", name);
         assert!(output.contains(expected), "`{name}` printed: {output}");
     }
+}
+
+#[test]
+fn first_command_after_a_restart_finds_a_replica_on_another_host() {
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let folder = cluster.up("h1", "shop", FILE, &[]);
+    let [_, other] = cluster.host_and_other("db");
+    cluster.control(&["stop", &other, "agent", "TERM"]);
+    let exec = format!(
+        "until [ -S /run/muster.sock ]; do sleep 0.01; done; {MUSTER} exec -T db cat /file"
+    );
+    cluster.spawn_in(&other, "exec", &folder, &["sh", "-c", &exec]);
+    cluster.start_agent(&other);
+    wait_for("`exec` ends", LONG_TIMEOUT, || !cluster.is_running(&other, "exec"));
+    assert_eq!(cluster.output_of(&other, "exec").trim(), "stored");
 }
