@@ -10,7 +10,7 @@ export CI=true
 
 # Prints a hash of all files that Git does not ignore, committed or not.
 fingerprint() {
-  # Another run may be going on, or have been killed while it held the lock of its index.
+  # One index per run, so that concurrent runs and stale locks do not interfere.
   local -x GIT_INDEX_FILE=$PWD/$RESULTS/index.$$
   git read-tree HEAD && git add --all && git write-tree && rm "$GIT_INDEX_FILE"
 }

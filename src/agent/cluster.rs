@@ -157,8 +157,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Gives known hosts time to respond after this agent's start. Until then, they count as dead, and their replicas
-    /// as not running.
+    /// Waits briefly after startup for known hosts to respond and for the initial sync. Until then, those hosts appear
+    /// dead and their replicas appear stopped.
     pub(super) async fn await_members(&self) {
         let are_silent = |core: &Core| {
             let mut members = core.membership().members().values();

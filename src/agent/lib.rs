@@ -196,7 +196,7 @@ async fn run_once(
     };
     agent.resume().await?;
     let (backend, tasks) = (agent.clone(), supervisor.clone());
-    // Clients wait in the socket's backlog in the meantime.
+    // The socket is already bound, so early clients queue in its backlog.
     supervisor.spawn_until_stop("api start", async move {
         if let Ok(cluster) = backend.cluster() {
             cluster.await_members().await;

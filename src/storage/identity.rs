@@ -37,8 +37,8 @@ pub enum Absence {
     /// Nothing, or only an empty folder, is in its place on this disk.
     #[error("has disappeared from the disk `{0}`")]
     Gone(String),
-    /// It is on this disk, which was mounted after Docker had read its volumes.
-    #[error("is on the disk `{0}`, but Docker only finds it after `systemctl restart docker`")]
+    /// The volume is intact, but its disk was mounted after Docker started.
+    #[error("is on the disk `{0}`, but Docker has not loaded it: run `systemctl restart docker`")]
     UnknownToDocker(String),
     /// Other files are in its place on this disk.
     #[error("has been replaced by other files on the disk `{0}`")]

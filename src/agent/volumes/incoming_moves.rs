@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
-    // The causes of an earlier agent's failures may be gone, and the next attempt can take long.
+    // Clear failures from before the restart: they may be stale, and the next attempt can be slow.
     cluster.report_failures(&BTreeMap::new()).await;
     let mut is_moving = false;
     loop {

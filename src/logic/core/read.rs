@@ -58,8 +58,8 @@ impl Core {
         self.observed
     }
 
-    /// Returns true once another member has shared its state, or none has done so in time. Until then, this host only
-    /// knows what it had stored, which lacks the status of other hosts' replicas.
+    /// Returns true once the initial sync with a peer has completed or timed out. Until then, the status of remote
+    /// replicas is unknown, because it is not persisted.
     pub fn has_caught_up(&self) -> bool {
         self.last >= self.settle_until
     }

@@ -1,12 +1,12 @@
-//! Finds `x-` keys that were probably meant for muster, but have no effect. Compose accepts any such key, so a typo would
-//! otherwise go unnoticed. Values are checked by the module of each key.
+//! Warns about misspelt or misplaced `x-` keys, which Compose accepts silently. Each key's own module validates its
+//! value.
 
 use super::{schema, standby};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::nearest;
 use muster_compose::project::Project;
 
-/// Skips the top level, where `x-` keys with any name hold anchors.
+/// Adds a note for each such key. Skips the top level, where arbitrary `x-` keys hold YAML anchors.
 pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
     for (name, service) in &project.services {
         let path = format!("services.{name}");

@@ -11,7 +11,7 @@ fn main_features_work_behind_ufw_and_after_a_reboot() {
         return skip("the machines are built from this system's Debian mirror");
     }
     let mut tour = Command::new(repository_file("tests/machines/run.sh"));
-    // `make test-machines` may be running, and a tour first removes the machines of its name.
+    // Use a separate name, or this would tear down the machines of a concurrent `make test-machines`.
     tour.env("MUSTER_MACHINES_NAME", "short-tour");
     let status = tour.args(["ufw", MUSTER, "unit", "data", "reboot"]).status();
     assert!(status.expect("there is a shell").success(), "see the output for the step");

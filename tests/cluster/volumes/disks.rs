@@ -219,7 +219,7 @@ fn existing_container_waits_for_its_anonymous_volume() {
 }
 
 #[test]
-fn volumes_that_arrive_after_docker_has_started_ask_for_its_restart() {
+fn late_volume_disk_reports_that_docker_needs_a_restart() {
     let cluster = &with_disks(1, &["busybox:1"]);
     let app = App::start(cluster, "late", "'data:/data'", "volumes: {data: }\n");
     let in_docker =

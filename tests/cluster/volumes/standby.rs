@@ -119,7 +119,7 @@ fn database_fails_over_to_its_standby() {
 }
 
 #[test]
-fn copy_follows_a_move_without_waiting_for_its_interval() {
+fn standby_is_updated_immediately_after_a_move() {
     let cluster = Cluster::with_images(3, &["busybox:1"]);
     let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \
                 volumes: ['data:/data']}}\nvolumes: {data: {x-standby: {every: 1h}}}\n";

@@ -33,12 +33,12 @@ struct Schedule {
     baseline: Option<Baseline>,
     /// Since when updates have been failing, other than because services could not be paused.
     failing_since: Option<Instant>,
-    /// What the last update tried to copy. A copy of anything else cannot take over, so a change does not wait for the
-    /// next update.
+    /// Source of the last update. A change triggers an immediate update, because the existing copy can no longer take
+    /// over.
     source: Option<Source>,
 }
 
-/// The volumes of a copy, their host, and the number of their last takeover.
+/// Identifies what is copied: the volumes, their host and their takeover number.
 type Source = (BTreeSet<String>, HostId, u64);
 
 fn source_of(order: &Order) -> Source {
