@@ -25,6 +25,7 @@ use crate::hosts::renewal::Keys;
 use crate::images::rate_limit::RateLimit;
 use crate::ingress::certificates::cache::CertificateCache;
 use crate::volumes::backups::coordinator::BackupCoordinator;
+use crate::volumes::local_host::LocalHost;
 use muster_api::ApiError;
 use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
@@ -157,6 +158,11 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    /// Returns this host for the steps of moves and failovers.
+    pub(crate) fn local_host(&self) -> LocalHost<'_> {
+        LocalHost { mover: &self.mover, core: &self.core, observer: &self.observer }
+    }
+
     /// Waits briefly after startup for known hosts to respond and for the initial sync. Until then, those hosts appear
     /// dead and their replicas appear stopped.
     pub(super) async fn await_members(&self) {

@@ -29,6 +29,7 @@ use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::errors::not_found;
 use crate::event_loop::core_handle::CoreHandle;
+use crate::volumes::local_host::LocalHost;
 use muster_api::{
     ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
     Frames, Principal, forbidden,
@@ -266,7 +267,8 @@ impl Agent {
     ) -> mpsc::Receiver<Result<Frame, ApiError>> {
         let (output, inbox) = mpsc::channel(FRAME_QUEUE_SIZE);
         let (engine, stop) = (Arc::clone(&self.engine), cluster.supervisor.stop_token());
-        let (core, mover) = (cluster.core.clone(), Arc::clone(&cluster.mover));
+        let (core, mover, observer) =
+            (cluster.core.clone(), Arc::clone(&cluster.mover), cluster.observer.clone());
         cluster.supervisor.spawn("console", async move {
             match start {
                 StartedOperation::Completed(frames) => {
@@ -279,7 +281,8 @@ impl Agent {
                     pump(Pump { engine, console, input, output, stop }).await;
                 }
                 StartedOperation::Fill(request) => {
-                    fill(FillSession { mover, request, input, output, stop }).await
+                    let host = LocalHost { mover: &mover, core: &core, observer: &observer };
+                    fill(FillSession { host, request, input, output, stop }).await
                 }
                 StartedOperation::Copy(copy) => {
                     run(CopySession { engine, copy, input, output, stop }).await

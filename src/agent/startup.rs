@@ -37,7 +37,7 @@ use crate::monitoring::trends::sampler;
 use crate::monitoring::{alerts, log_sinks};
 use crate::rpc::inbox::Inbox;
 use crate::volumes::backups::coordinator::BackupCoordinator;
-use crate::volumes::incoming_moves;
+use crate::volumes::moves;
 use crate::volumes::{backups, standby};
 use crate::{autoscale, dns, git};
 use muster_api::ApiError;
@@ -259,7 +259,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "image prefetch", replication::prefetch);
     agent.keep_running(cluster, "image updates", updates::task::run);
     agent.keep_running(cluster, "certificates", certificates::task::run);
-    agent.keep_running(cluster, "volume moves", |_, cluster| incoming_moves::run(cluster));
+    agent.keep_running(cluster, "volume moves", |_, cluster| moves::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
     agent.keep_running(cluster, "folders", |_, cluster| folders::run(cluster));
     agent.keep_running(cluster, "missing data", |_, cluster| missing::run(cluster));

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
+use crate::hex;
+
 /// The id of a host.
 pub trait Host: Clone + Ord {}
 
 impl<T: Clone + Ord> Host for T {}
 
 /// A volume or folder. Random, so the same name after `down -v`, or the same path on another host, is other data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DataId(pub u128);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct DataId(#[serde(with = "hex")] pub u128);
 
 /// A period in which data has one owner and belongs to one set. Fields are compared in order, so a takeover beats any
 /// number of moves on the other side of a partition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Epoch<H> {
     /// Raised by a takeover.
     pub term: u64,

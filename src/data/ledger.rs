@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
+
 use crate::epoch::{DataId, Epoch, Epochs, Host};
-use crate::operation::Operation;
+use crate::operation::{Operation, Outcome, Stage};
 
 /// The record of one host. It has to be written atomically, and be on disk before it is published.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(deserialize = "H: Deserialize<'de> + Ord"))]
 pub struct Ledger<H> {
     /// The sets that it has files of. They share no member.
     pub holdings: Vec<Holding<H>>,
@@ -21,7 +24,7 @@ pub struct Ledger<H> {
 }
 
 /// A host's files of one set.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holding<H> {
     /// The members, with the epochs that the files are from.
     pub members: Epochs<H>,
@@ -30,7 +33,8 @@ pub struct Holding<H> {
 }
 
 /// The state of a host's files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Role {
     /// The original.
     Owner,
@@ -51,7 +55,7 @@ pub enum Role {
 }
 
 /// Properties of a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Standby {
     /// Orders the copies of one epoch.
     pub sequence: u64,
@@ -62,7 +66,8 @@ pub struct Standby {
 }
 
 /// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Purpose {
     /// To be ready for a takeover.
     Standby,
@@ -76,7 +81,7 @@ pub enum Purpose {
 pub type Votes<H> = BTreeMap<DataId, Vote<H>>;
 
 /// Whom a host backs.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Vote<H> {
     /// The location for which its heartbeats are a lease, unless there is a claim.
     pub location: Location<H>,
@@ -85,7 +90,7 @@ pub struct Vote<H> {
 }
 
 /// Where data is in an epoch. The greater one is newer.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Location<H> {
     /// The epoch.
     pub epoch: Epoch<H>,
@@ -98,7 +103,8 @@ pub struct Location<H> {
 }
 
 /// The owner's status within an epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Status {
     /// It may write.
     Active,
@@ -124,6 +130,21 @@ impl<H: Host> Ledger<H> {
     /// Returns the holding that contains a member.
     pub fn holding(&self, id: DataId) -> Option<&Holding<H>> {
         self.holdings.iter().find(|holding| holding.members.contains_key(&id))
+    }
+
+    /// Drops everything about ids that will never be used again. The newest operation stays, as cancelled if it was open,
+    /// so that no serial number is reused.
+    pub fn forget(&mut self, is_retired: impl Fn(&DataId) -> bool) {
+        self.holdings.retain(|holding| !holding.members.keys().any(&is_retired));
+        self.votes.retain(|id, _| !is_retired(id));
+        let newest = self.operations.last().map(|operation| operation.serial);
+        self.operations.retain_mut(|operation| {
+            if operation.outcome().is_none() && operation.request.epochs.keys().any(&is_retired) {
+                operation.stage = Stage::Ended(Outcome::Cancelled);
+            }
+            let is_known = operation.request.epochs.keys().any(|id| self.votes.contains_key(id));
+            is_known || Some(operation.serial) == newest
+        });
     }
 
     /// Returns the role of the holding that has exactly these members and epochs.

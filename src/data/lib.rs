@@ -10,6 +10,7 @@ mod access;
 mod copies;
 mod effect;
 mod epoch;
+mod hex;
 mod ledger;
 mod operation;
 mod ownership;

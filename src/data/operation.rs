@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
+
 use crate::epoch::{DataId, Epochs};
+use crate::hex;
 
 /// Client-generated id that makes retries idempotent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u128);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RequestId(#[serde(with = "hex")] pub u128);
 
 /// An operation that a user asks for.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Request<H> {
     /// Its id.
     pub id: RequestId,
@@ -20,7 +23,8 @@ pub struct Request<H> {
 }
 
 /// What a request does.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Kind<H> {
     /// Makes another host the owner.
     Move {
@@ -50,7 +54,7 @@ pub enum Kind<H> {
 }
 
 /// A request that a host has accepted.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Operation<H> {
     /// The request.
     pub request: Request<H>,
@@ -65,7 +69,8 @@ pub struct Operation<H> {
 }
 
 /// The progress of an operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Stage {
     /// Files are being copied while containers are running.
     Preparing,
@@ -86,7 +91,8 @@ pub enum Stage {
 }
 
 /// How an operation ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// It succeeded, and no automatic takeover can undo it.
     Done,

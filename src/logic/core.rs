@@ -9,7 +9,8 @@
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
-//! does for copies. `shares` keeps data on file servers to one writer, and `snapshots` stops apps for their snapshots.
+//! does for copies. `moves` advances moves of data, `shares` keeps data on file servers to one writer, and `snapshots`
+//! stops apps for their snapshots.
 
 mod acknowledgements;
 mod anti_entropy;
@@ -24,6 +25,7 @@ mod gossip;
 mod handover;
 mod host_autoscaler;
 mod missing;
+mod moves;
 mod network_changes;
 mod prepare;
 mod read;
@@ -50,6 +52,7 @@ pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
 use self::missing::MissingData;
+use self::moves::Moves;
 use self::network_changes::Fingerprint;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
@@ -170,6 +173,7 @@ pub struct Core {
     paused: BTreeSet<String>,
     fence: Fence,
     missing: MissingData,
+    moves: Moves,
     /// Whether the previous agent knew nothing of handovers, until they are dropped.
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
@@ -268,6 +272,7 @@ impl Core {
             follows_older_version,
             promoted: BTreeMap::new(),
             missing: MissingData::default(),
+            moves: Moves::default(),
             names: None,
             refused: BTreeSet::new(),
             members: BTreeSet::new(),

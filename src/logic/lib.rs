@@ -8,6 +8,7 @@ pub mod catalog;
 pub mod core;
 mod deprecated;
 pub mod ingress;
+mod legacy;
 pub mod network;
 pub mod placement;
 

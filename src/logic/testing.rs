@@ -83,6 +83,13 @@ impl Cluster {
         self.change(index, |facts| _ = facts.volumes.insert(name.to_owned()));
     }
 
+    /// Reports that a volume has moved between two hosts.
+    pub fn hand_over(&mut self, name: &str, from: usize, to: usize) {
+        let handed_over = [(name.to_owned(), host(to))].into();
+        self.report_standbys(from, &HostStandbys { handed_over, ..HostStandbys::default() });
+        self.add_volume(to, name);
+    }
+
     /// Adds a host with modified properties.
     pub fn add(&mut self, index: usize, change: impl FnOnce(&mut HostFacts)) {
         self.facts.insert(host(index), facts(index));

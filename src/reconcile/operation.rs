@@ -142,7 +142,7 @@ pub struct RunReplica {
     pub networks: Vec<(NetworkSpec, NetworkBlock)>,
     /// The volumes to create, by key.
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// The host with the data of volumes that this host does not have yet.
+    /// Always `None`: a replica is only assigned to a host once its data is there.
     pub data_from: Option<(HostId, SocketAddr)>,
     /// Standby copies on this host from which its volumes continue.
     pub continues: Vec<StandbyPromotion>,

@@ -12,7 +12,7 @@ use muster_docker::CreateVolume;
 use muster_logic::host::operation::Failure;
 pub use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::aside::{APP, SetAsideVolume};
-use muster_model::{VolumeSpec, WallSeconds};
+use muster_model::{VolumeSpec, WallSeconds, is_path_name};
 
 /// Creates an empty volume for data of the volume `original`. Returns its name and folder.
 ///
@@ -59,6 +59,10 @@ pub async fn set_folder_aside(
             storage.remove_volume(&name).await?;
         }
         return Err(failure);
+    }
+    if is_path_name(original) {
+        // Once the original has left, only this shows that its path belongs on a disk that may not be mounted.
+        storage.note_disk(&name).await?;
     }
     tracing::warn!(volume = original, aside = name, "set aside: {}", reason.describe());
     Ok(Some(folder))

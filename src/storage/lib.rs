@@ -21,5 +21,5 @@ mod verify;
 
 pub use self::disk::{blocking, content, rename, write_failure};
 pub use self::identity::Absence;
-pub use self::storage::{Storage, StorageError, find, plain_folder, request, unverified_folder};
+pub use self::storage::{Storage, StorageError, find, plain_folder, unverified_folder};
 pub use self::verify::Occasion;

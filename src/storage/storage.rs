@@ -16,7 +16,7 @@ use crate::size::disk_usage_while;
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
 use muster_logic::volumes::{aside, moves};
-use muster_model::{Failure, LocalVolume, VolumeSpec, is_path_name, split_foreign_key};
+use muster_model::{Failure, LocalVolume, is_path_name};
 
 /// Time limit for the sizes of all folders in a listing. Those that are left have none.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -249,12 +249,6 @@ fn original_of(copy: &Labelled) -> Option<&str> {
         return if is_partial { original.strip_suffix(".partial") } else { Some(original) };
     }
     moves::destination(&copy.name).or_else(|| Some(copy.name.rsplit_once(TEMP_INFIX)?.0))
-}
-
-/// Returns the request for an entry of [`Revision::data_specs`](muster_model::Revision::data_specs).
-pub fn request(app: &str, key: &str, spec: VolumeSpec) -> CreateVolume {
-    let (app, key) = split_foreign_key(key).unwrap_or((app, key));
-    CreateVolume { app: app.to_owned(), key: key.to_owned(), spec }
 }
 
 /// Returns a volume that has a folder on this host.

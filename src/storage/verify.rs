@@ -128,6 +128,16 @@ impl Storage {
         self.record(path, false, Users::new()).await
     }
 
+    /// Marks the path of a folder that has left this host. A mount point stays, and its disk is remembered, so that the
+    /// folder never returns to the unmounted path.
+    pub async fn mark_moved(&self, path: &str, host: String) -> Result<(), StorageError> {
+        self.on_folder(path, move |folders, path| folders.mark_moved(path, &host)).await?;
+        if self.known.get(path).is_none() && self.on_folder(path, Folders::is_mount_point).await? {
+            self.note_disk(path).await?;
+        }
+        Ok(())
+    }
+
     /// Raises the sequence number of data that is about to be copied, so that no older state of its disk can overwrite
     /// that copy.
     pub async fn advance(&self, name: &str) -> Result<(), StorageError> {

@@ -11,6 +11,7 @@ use muster_logic::host::backoff::stable_period;
 use muster_logic::host::health::awaited_ports;
 use muster_logic::plan::targets::{Target, Targets};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::moves::is_settling;
 use muster_model::{
     AppName, Assignment, Fact, FailureAction, Health, Held, Intent, Life, Liveness, NetworkName,
     Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Stage,
@@ -55,6 +56,7 @@ pub(super) fn rollout_progress(
     let mut rollouts = plan.rollouts.iter().filter(|(service, _)| !is_held(service));
     if rollouts.any(|(_, rollout)| rollout.stage.is_moving())
         || plan.active_snapshot().is_some()
+        || is_settling(view, &plan.app)
         || !plan.requests.values().all(|progress| progress.done)
     {
         return RolloutProgress::InProgress;
@@ -87,6 +89,7 @@ pub(super) fn monitored_services(
     let mut waiting = plan.waiting.keys().map(|name| parse_replica(name));
     if revision.intent != Intent::Run
         || plan.active_snapshot().is_some()
+        || is_settling(view, &plan.app)
         || !plan.requests.values().all(|progress| progress.done)
         || !waiting.all(|replica| replica.is_some_and(|id| is_ignored(revision, plan, &id)))
     {

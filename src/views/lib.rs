@@ -363,7 +363,7 @@ fn assigned_view(
         shown.reason = Some("its host has not reported a status yet".to_owned());
     }
     shown.reason = shares::explain(view, assignment).or(shown.reason);
-    arrivals::annotate(view, assignment, &mut shown);
+
     missing_data::annotate(view, revision, assignment, &mut shown);
     shown
 }

@@ -10,6 +10,7 @@ use muster_api::{
 };
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::{self, Blocker, DataSet, Proposal, Survey, is_host_path};
 use muster_logic::volumes::standby::{groups, keepers};
 use muster_logic::volumes::uses::holder;
@@ -269,6 +270,10 @@ pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
         Some(blocker) => {
             Some(advise(blocker.to_string(), blocker.hint(&protection::settings(view.state))))
         }
+        // Followers cannot be updated mid-move. Skip them so that the move can still be cancelled.
+        None if moves::unfinished(view).iter().any(|one| set.data.contains_key(&one.spec.name)) => {
+            None
+        }
         None => set
             .apps()
             .into_iter()
@@ -290,10 +295,11 @@ pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
     })
 }
 
-/// Reports moves that services are waiting for, and data that an interrupted one has left on two hosts.
+/// Reports unfinished and cancelled moves, and services whose data is on two hosts.
 pub fn move_findings(view: &ClusterView<'_>) -> Vec<Finding> {
     let moving = crate::arrivals::moving(view);
-    if moving.is_empty() { split_data_findings(view) } else { moving }
+    let unfinished = if moving.is_empty() { split_data_findings(view) } else { moving };
+    [unfinished, crate::arrivals::cancelled(view)].concat()
 }
 
 fn split_data_findings(view: &ClusterView<'_>) -> Vec<Finding> {

@@ -1,5 +1,5 @@
 //! The steps of a move: find what moves, copy it while services run, order the move, and wait for the data. Until the
-//! order is submitted, the app is unchanged. After that, the hosts complete the move by themselves.
+//! order is submitted, the app is unchanged. After that, the two hosts complete or cancel the move by themselves.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,8 +8,8 @@ use crate::api::Api;
 use crate::move_set::{MoveSet, MovedVolume};
 use muster_api::client::ClientError::{self, Refused};
 use muster_api::{
-    Advice, ApiError, ClusterVolumes, CopyVolume, MovePlan, MoveScope, Node, PlanPreview,
-    SubmitRequest, VolumeCopied, did_you_mean, edits,
+    Advice, ApiError, ClusterVolumes, CopyVolume, MovePlan, MoveScope, MoveStatus, Node,
+    PlanPreview, SubmitRequest, VolumeCopied, did_you_mean, edits,
 };
 use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::is_host_path;
@@ -98,11 +98,17 @@ impl<'a> VolumeMove<'a> {
     pub fn describe_copy(&self) -> String {
         let (from, to) = (&self.from.name, &self.to.name);
         if !self.changes_host() {
-            return format!("`{}` is already on host `{to}`", self.volume);
+            let volume = self.volume;
+            return match self.status(&self.before).filter(|status| status.failure.is_none()) {
+                Some(_) => format!("cancelling the move of `{volume}`, which stays on host `{to}`"),
+                None => format!("`{volume}` is already on host `{to}`"),
+            };
         }
         let names: Vec<&str> = self.moved.volumes.iter().map(MovedVolume::display_name).collect();
         let names = names.join("`, `");
-        format!("copying `{names}` from host `{from}` to `{to}`; the services keep running")
+        let others = self.apps.iter().filter(|app| **app != self.revision.app);
+        let others: String = others.map(|app| format!(", and app `{app}` moves along")).collect();
+        format!("copying `{names}` from host `{from}` to `{to}`; the services keep running{others}")
     }
 
     /// Copies the data while its services run, until few changes are left. `replace` sets an unused copy aside.
@@ -165,21 +171,47 @@ impl<'a> VolumeMove<'a> {
     pub async fn await_arrival(&self, deadline: Instant) -> Result<(), ClientError> {
         let (volume, to, names) = (self.volume, &self.to.name, self.names());
         let has_arrived = |all: &ClusterVolumes| names.iter().all(|name| is_on(all, name, to));
-        let has_ended = |all: &ClusterVolumes| has_arrived(all) || !is_moving(all, &names);
+        let has_ended = |all: &ClusterVolumes| match self.status(all) {
+            Some(status) => status.failure.is_some(),
+            None => has_arrived(all) || all.moves.is_some() || !is_moving(all, &names),
+        };
         let all = self.api.poll_volumes(deadline, has_ended).await?;
-        if has_arrived(&all) {
-            return Ok(());
-        }
-        Err(match owner(&all, volume).ok().filter(|_| !is_moving(&all, &names)) {
-            Some((_, host)) => refusal(
-                format!("another command has moved `{volume}` to host `{host}`"),
+        match (self.status(&all), owner(&all, volume)) {
+            (Some(MoveStatus { from, failure: Some(reason), .. }), _) => Err(Refused(
+                ApiError::cluster(describe_failure(volume, from, reason)).hint(format!(
+                    "fix that and run the command again; host `{to}` keeps its partial copy until `muster volume prune`"
+                )),
+            )),
+            (None, _) if has_arrived(&all) => Ok(()),
+            (None, Ok((_, host))) if has_ended(&all) && all.silent.is_empty() => Err(refusal(
+                format!("`{volume}` is on host `{host}`, because another command or a failover came first"),
                 format!("move it from there with `muster volume mv --replace {volume} {to}`"),
-            ),
-            None => refusal(
+            )),
+            _ => Err(refusal(
                 format!("`{volume}` is not complete on host `{to}` yet"),
-                "the move is still running; check it with `muster volume ls`",
+                "`muster doctor` shows whether the move is still running",
+            )),
+        }
+    }
+
+    /// Says what has become of the move, for a caller whose wait for the services has failed.
+    pub async fn describe_outcome(&self) -> Option<String> {
+        let (volume, all) =
+            (self.volume, self.api.volumes().await.ok().filter(|_| self.changes_host())?);
+        Some(match self.status(&all) {
+            Some(MoveStatus { from, failure: Some(reason), .. }) => {
+                describe_failure(volume, from, reason)
+            }
+            Some(MoveStatus { from, to, .. }) => format!(
+                "the move of `{volume}` to host `{to}` is still pending; cancel it with `muster volume mv {volume} {from}`"
             ),
+            None => format!("`{volume}` is on host `{}`", owner(&all, volume).ok()?.1),
         })
+    }
+
+    fn status<'v>(&self, all: &'v ClusterVolumes) -> Option<&'v MoveStatus> {
+        let names = self.names();
+        all.moves.iter().flatten().find(|status| names.contains(&status.volume))
     }
 
     /// Describes the copy that a completed move leaves behind, if any.
@@ -203,6 +235,10 @@ impl<'a> VolumeMove<'a> {
             "host `{from}` keeps the old copy as `{volume}{place}` until you remove it"
         )))
     }
+}
+
+fn describe_failure(volume: &str, from: &str, reason: &str) -> String {
+    format!("the move was cancelled, and `{volume}` stays on host `{from}`: {reason}")
 }
 
 fn refusal(message: String, hint: impl Into<String>) -> ClientError {
@@ -232,7 +268,8 @@ fn is_on(all: &ClusterVolumes, name: &str, host: &str) -> bool {
     find(name).is_some_and(|view| view.used_on.is_none()) && find(&moves::incoming(name)).is_none()
 }
 
-/// Returns true if a host has an incomplete copy of one of these volumes, or may have one.
+/// Returns true if a host has an incomplete copy of one of these volumes, or may have one. Older agents give no other sign
+/// of a move.
 fn is_moving(all: &ClusterVolumes, names: &[String]) -> bool {
     let views = all.hosts.iter().flat_map(|host| &host.volumes);
     let mut copies = views.filter_map(|view| moves::destination(&view.volume.name));

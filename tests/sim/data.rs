@@ -10,12 +10,16 @@
 //!
 //! A failing sequence is shrunk, and printed so that it can be added to [`regressions`].
 
+pub(crate) mod agent;
 mod backups;
 mod commands;
 pub(crate) mod contents;
 mod folders;
+mod host;
+pub(crate) mod interrupted_moves;
 mod regressions;
 mod snapshots;
+mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -26,6 +30,7 @@ use muster_logic::Rng;
 use muster_logic::core::Core;
 use muster_model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX};
 
+use self::agent::Mishap;
 use self::backups::Backups;
 use self::contents::Writes;
 use self::snapshots::BROKEN_IMAGE;
@@ -153,6 +158,8 @@ enum Action {
     FillDisk(usize),
     /// Unplugs the disk with the newest data of the folder.
     LoseDisk,
+    /// Interrupts a step of some agent after this many more writes.
+    Interrupt(u32, Mishap),
     /// Ends all faults.
     Heal,
 }
@@ -184,8 +191,6 @@ struct Model {
     /// Hosts that keep other apps away from the data of a snapshot.
     frozen_for_snapshot: BTreeSet<usize>,
     n_automatic_restores: usize,
-    /// Whether a command has interrupted a move, which can leave its parts on two hosts.
-    may_be_split: bool,
     /// When the last fault ended.
     settled_since: Moment,
     n_ticks: u32,
@@ -202,6 +207,10 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
         let (at, host, number) = (below(setup.n_hosts()), below(setup.n_hosts()), below(3) as u32);
         let blog_share = if setup.shared.is_folder() { 2 } else { 4 };
         let app = if below(blog_share) == 0 { App::Blog } else { App::Shop };
+
+        // That covers all writes of a move.
+        let (n_writes, mishap) =
+            (below(14 * setup.data().len()) as u32, Mishap::ALL[below(Mishap::ALL.len())]);
         let weighted = [
             (5, Action::Up(app, number)),
             (1, Action::Up(app, RENAMED)),
@@ -230,6 +239,7 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (1, Action::KillAgent(host)),
             (1, Action::HangAgent(host)),
             (1, Action::FillDisk(host)),
+            (4, Action::Interrupt(n_writes, mishap)),
             (6, Action::Heal),
         ];
         let of_witness = [
@@ -249,7 +259,14 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             .collect();
         (at, all[below(all.len())], [0, 200, 1_500, 8_000, 20_000][below(5)])
     };
-    (0..N_STEPS).map(step).collect()
+    let mut steps: Vec<Step> = (0..N_STEPS).map(step).collect();
+    // Most mishaps would otherwise find no step to interrupt.
+    for index in (0..N_STEPS).rev().step_by(2) {
+        if let (at, Action::Interrupt(..), millis) = steps[index] {
+            steps.insert(index + 1, (at, Action::Move(at, false), millis));
+        }
+    }
+    steps
 }
 
 impl Model {
@@ -278,6 +295,8 @@ impl Model {
         let works = |host| self.world.can_reach(host, host) && !self.world.hosts[host].is_disk_full;
         self.world.network.cut.is_empty()
             && self.world.contents.unplugged.is_empty()
+            && self.world.contents.bad_disks.is_empty()
+            && self.world.contents.mishap.is_none()
             && self.members().all(works)
     }
 
@@ -354,7 +373,15 @@ impl Model {
                     )
                 });
                 let own = core.state().standbys_of(&host.id).map(|own| {
-                    format!("handed over {:?}, took over {:?}", own.handed_over, own.done)
+                    let moves = own.moves.sets.iter().map(|set| {
+                        let stage = own.moves.operation(set).map(|operation| operation.stage);
+                        (&set.from, &set.to, stage, own.moves.role(set), &set.failure)
+                    });
+                    let moves = Vec::from_iter(moves);
+                    format!(
+                        "handed over {:?}, took over {:?}, moves {moves:?}",
+                        own.handed_over, own.done
+                    )
                 });
                 let view = core.view();
                 let reasons = view.statuses_of(&host.id).filter_map(|status| status.reason.clone());
@@ -416,6 +443,8 @@ impl Model {
         self.world.network.cut.clear();
         self.world.witness.cut.clear();
         self.world.contents.unplugged.clear();
+        self.world.contents.bad_disks.clear();
+        self.world.contents.mishap = None;
         for host in self.members() {
             self.set_disk_full(host, false);
             if with_power || self.world.hosts[host].powered {
@@ -458,12 +487,19 @@ impl Model {
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => self.world.pause(host, HANG_DURATION),
             Action::FillDisk(host) => self.set_disk_full(host, true),
+            Action::Interrupt(n_writes, mishap) => {
+                self.world.contents.mishap = Some((n_writes, mishap))
+            }
             Action::Heal => self.clear_faults(true),
             _ => {
                 let n_hosts = self.world.hosts.len();
                 let mut hosts = (at..at + n_hosts).map(|host| host % n_hosts);
-                return self
-                    .command(hosts.find(|host| self.world.can_reach(*host, *host))?, action);
+                let at = hosts.find(|host| self.world.can_reach(*host, *host))?;
+                // Like other faults, a mishap comes between commands.
+                let mishap = self.world.contents.mishap.take();
+                let accepted = self.command(at, action);
+                self.world.contents.mishap = mishap;
+                return accepted;
             }
         }
         Some(())
@@ -506,75 +542,92 @@ impl Model {
             | Action::HangAgent(_)
             | Action::FillDisk(_)
             | Action::LoseDisk
+            | Action::Interrupt(..)
             | Action::Heal => unreachable!("it is no command"),
         }
+    }
+}
+
+impl Model {
+    /// Starts the apps of a setup, and waits for their standby copies.
+    fn launch(setup: Setup, seed: u64, is_traced: bool) -> Self {
+        let mut world = World::new(seed, setup.n_hosts());
+        if setup.has_witness() {
+            world.set_witness(0, Some("first"));
+        }
+        // Commands on both sides of a partition may give a generation to two hosts.
+        world.diverged = true;
+        let mut model = Model {
+            world,
+            setup,
+            ledgers: setup.data().iter().map(|name| (*name, Ledger::default())).collect(),
+            removed: None,
+            backups: Backups::default(),
+            frozen_for_snapshot: BTreeSet::new(),
+            n_automatic_restores: 0,
+
+            settled_since: Moment(0),
+            n_ticks: 0,
+            n_writes: 0,
+            traced: is_traced.then(|| vec![String::new(); setup.n_hosts()]),
+        };
+        if setup.shared.is_folder() {
+            model.protect();
+        }
+        model.advance(Duration::from_secs(5));
+        model.up(0, App::Shop, 0).expect("nothing is in the way");
+        if setup.shared.is_folder() {
+            model.advance(Duration::from_secs(5));
+            model.up(1, App::Blog, 0).expect("it joins the folder");
+        }
+        model.advance(Duration::from_secs(15));
+        model
+    }
+
+    /// Takes a step. Returns its kind if it was accepted.
+    fn take(&mut self, (at, action, millis): Step) -> Option<String> {
+        if self.traced.is_some() {
+            println!("{:>7} step {action:?}", self.world.now.0);
+        }
+        let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
+        let accepted = self.act(at, action).map(|()| kind);
+        self.advance(Duration::from_millis(millis));
+        accepted
+    }
+
+    /// Ends all faults, after which the app has to run.
+    fn recover(&mut self) {
+        self.clear_faults(true);
+        self.advance(self.hang_remaining() + Duration::from_secs(20));
+        let at = self.members().next().expect("two are left");
+        for host in self.members() {
+            self.set_availability(at, host, Availability::Active);
+        }
+        self.act(0, Action::Down(App::Blog));
+        let runs_again = (0..6).any(|attempt| {
+            if attempt == 4 && self.ledger(VOLUME).confirmed.is_empty() {
+                // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
+                self.act(0, Action::DownWithVolumes(App::Shop));
+            }
+            self.undo_interrupted_update(at, App::Shop);
+
+            let (is_up, before) = (self.act(0, Action::Up(App::Shop, 0)).is_some(), self.n_writes);
+            self.advance(Duration::from_secs(15));
+            is_up && self.n_writes > before
+        });
+        assert!(runs_again, "the app does not run although all faults are over");
     }
 }
 
 /// Runs steps, and returns the kinds of those that were accepted, and of the automatic takeovers and
 /// restores that they caused. Panics if an invariant does not hold.
 fn run(setup: Setup, seed: u64, steps: &[Step], is_traced: bool) -> Vec<String> {
-    let mut world = World::new(seed, setup.n_hosts());
-    if setup.has_witness() {
-        world.set_witness(0, Some("first"));
-    }
-    // Commands on both sides of a partition may give a generation to two hosts.
-    world.diverged = true;
-    let mut model = Model {
-        world,
-        setup,
-        ledgers: setup.data().iter().map(|name| (*name, Ledger::default())).collect(),
-        removed: None,
-        backups: Backups::default(),
-        frozen_for_snapshot: BTreeSet::new(),
-        n_automatic_restores: 0,
-        may_be_split: false,
-        settled_since: Moment(0),
-        n_ticks: 0,
-        n_writes: 0,
-        traced: is_traced.then(|| vec![String::new(); setup.n_hosts()]),
-    };
-    if setup.shared.is_folder() {
-        model.protect();
-    }
-    model.advance(Duration::from_secs(5));
-    model.up(0, App::Shop, 0).expect("nothing is in the way");
-    if setup.shared.is_folder() {
-        model.advance(Duration::from_secs(5));
-        model.up(1, App::Blog, 0).expect("it joins the folder");
-    }
-    model.advance(Duration::from_secs(15));
-    let mut accepted = Vec::new();
-    for (at, action, millis) in steps.iter().copied() {
-        if is_traced {
-            println!("{:>7} step {action:?}", model.world.now.0);
-        }
-        let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
-        accepted.extend(model.act(at, action).map(|()| kind));
-        model.advance(Duration::from_millis(millis));
-    }
-    model.clear_faults(true);
-    model.advance(model.hang_remaining() + Duration::from_secs(20));
-    let at = model.members().next().expect("two are left");
-    for host in model.members() {
-        model.set_availability(at, host, Availability::Active);
-    }
-    // If it started just as a move began, it blocks the move.
-    model.act(0, Action::Down(App::Blog));
-    let runs_again = (0..6).any(|attempt| {
-        if attempt == 4 && model.ledger(VOLUME).confirmed.is_empty() {
-            // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
-            model.act(0, Action::DownWithVolumes(App::Shop));
-        }
-        model.undo_interrupted_update(at, App::Shop);
-        model.complete_interrupted_move(at);
-        let (is_up, before) = (model.act(0, Action::Up(App::Shop, 0)).is_some(), model.n_writes);
-        model.advance(Duration::from_secs(15));
-        is_up && model.n_writes > before
-    });
-    assert!(runs_again, "the app does not run although all faults are over");
+    let mut model = Model::launch(setup, seed, is_traced);
+    let mut accepted: Vec<String> = steps.iter().filter_map(|step| model.take(*step)).collect();
+    model.recover();
     let n_takeovers = model.ledgers[model.shared()].n_takeovers as usize;
     accepted.extend(vec!["Takeover".to_owned(); n_takeovers]);
+    accepted.extend(vec!["Mishap".to_owned(); model.world.contents.n_mishaps]);
     accepted.extend(vec!["AutomaticRestore".to_owned(); model.n_automatic_restores]);
     accepted
 }
@@ -605,18 +658,23 @@ fn shrink(setup: Setup, seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
 /// Runs the sequences of some seeds, and prints how often each kind of step took effect.
 pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let mut failed = Vec::new();
     for seed in seeds.clone() {
-        let Ok(accepted) = catch_unwind(|| run(setup, seed, &sequence(setup, seed), false)) else {
-            let steps = shrink(setup, seed, sequence(setup, seed));
-            let _ = catch_unwind(|| run(setup, seed, &steps, true));
-            panic!(
-                "{}\nshrunk: ({seed}, &{steps:?})",
-                failure(setup, seed, &steps).unwrap_or_default()
-            );
-        };
-        for kind in accepted {
-            *counts.entry(kind).or_default() += 1;
+        match catch_unwind(|| run(setup, seed, &sequence(setup, seed), false)) {
+            Ok(accepted) => {
+                accepted.into_iter().for_each(|kind| *counts.entry(kind).or_default() += 1)
+            }
+            Err(_) => failed.push(seed),
         }
+    }
+    if let Some(seed) = failed.first().copied() {
+        println!("data: seeds {failed:?} fail");
+        let steps = shrink(setup, seed, sequence(setup, seed));
+        let _ = catch_unwind(|| run(setup, seed, &steps, true));
+        panic!(
+            "{}\nshrunk: ({seed}, &{steps:?})",
+            failure(setup, seed, &steps).unwrap_or_default()
+        );
     }
     println!("data: seeds {seeds:?}, accepted {counts:?}");
     if seeds.end - seeds.start >= SEEDS {
@@ -624,7 +682,7 @@ pub(crate) fn explore(setup: Setup, seeds: Range<u64>) {
             !setup.is_auto() || counts["Takeover"] > counts["Promote"],
             "no takeover was automatic"
         );
-        let kinds = "Move Promote Prune Rollback DownWithVolumes Restore RunJob Update RollbackWithData Rehearse";
+        let kinds = "Move Promote Prune Rollback DownWithVolumes Restore RunJob Update RollbackWithData Rehearse Mishap";
         for kind in
             kinds.split(' ').chain((setup.shared == Shared::Volume).then_some("AutomaticRestore"))
         {

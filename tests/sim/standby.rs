@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::core::Event;
 use muster_logic::volumes::standby::TAKEOVER_DELAY;
-use muster_logic::volumes::standby::work::{Former, Order, work};
 use muster_logic::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster_model::{DataLoss, Revision, StandbyCopy, StandbyRules, Takeover};
+use muster_model::{DataLoss, Revision, StandbyRules, Takeover};
 
 use crate::simulator::apps::shop;
 use crate::simulator::run::Run;
@@ -25,31 +24,7 @@ pub(crate) fn shop_with_standby(auto: bool, tag: &str) -> Revision {
 
 /// Runs the standby maintenance that agents perform every few seconds.
 fn sync_standbys(world: &mut World) {
-    for index in 0..world.hosts.len() {
-        let wall = world.wall(index);
-        let Some(core) = &world.hosts[index].core else { continue };
-        let found = work(&core.view(), wall);
-        for Order { name, volumes, from, number, .. } in found.orders {
-            let source = world.index[&from];
-            if !world.reaches(index, source) || world.hosts[source].core.is_none() {
-                continue;
-            }
-            let at = world.wall(source);
-            let copy = StandbyCopy::new(volumes, from, at, number);
-            let event = StandbyEvent::Copied(name, copy);
-            world.event(index, Event::Standby(Box::new(event)));
-        }
-        for Former { spec, number, .. } in found.former {
-            // Its old container may not be gone yet.
-            if world.hosts[index].engine.remove_volume(&spec.name).is_ok() {
-                let event = StandbyEvent::TookOver([spec.name].into(), number);
-                world.event(index, Event::Standby(Box::new(event)));
-            }
-        }
-        for name in found.unneeded {
-            world.event(index, Event::Standby(Box::new(StandbyEvent::Removed(name))));
-        }
-    }
+    (0..world.hosts.len()).for_each(|host| world.reconcile_volumes(host, true));
 }
 
 /// Sync interval for scenarios that need recent copies.

@@ -266,6 +266,43 @@ fn no_sequence_with_failing_disks_loses_a_write_on_five_hosts() {
 }
 
 #[test]
+fn move_survives_a_crash_of_either_agent() {
+    use data::interrupted_moves::{Outcome::Target, outcomes};
+    for mishap in [data::agent::Mishap::Crash, data::agent::Mishap::PeerCrash] {
+        assert_eq!(outcomes(mishap), [Target].into());
+    }
+}
+
+#[test]
+fn move_is_cancelled_if_its_target_dies_before_the_commit() {
+    use data::interrupted_moves::{
+        Outcome::{AwaitsTarget, Source},
+        outcomes,
+    };
+    let found = outcomes(data::agent::Mishap::PowerCut);
+    assert!(found.is_superset(&[Source, AwaitsTarget].into()), "{found:?}");
+}
+
+#[test]
+fn move_completes_or_fails_over_if_its_source_dies() {
+    use data::interrupted_moves::{
+        Outcome::{Standby, Target},
+        outcomes,
+    };
+    let found = outcomes(data::agent::Mishap::PeerPowerCut);
+    assert!(found.is_superset(&[Standby, Target].into()), "{found:?}");
+}
+
+#[test]
+fn move_returns_to_its_source_if_the_install_fails() {
+    use data::interrupted_moves::{
+        Outcome::{Source, Target},
+        outcomes,
+    };
+    assert_eq!(outcomes(data::agent::Mishap::BadDisk), [Source, Target].into());
+}
+
+#[test]
 fn app_fails_over_although_its_partner_has_just_gone_down() {
     data::fail_over_without_the_leader();
 }

@@ -17,9 +17,10 @@ use crate::images::emulation::can_run;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
 use crate::monitoring::logs::{Masks, mask_message, mask_output};
+use crate::volumes::local_host::LocalHost;
 use crate::volumes::shares::{check_restart, check_start};
-use crate::volumes::standby::takeover;
 use crate::volumes::{Mover, missing};
+use muster_data_steps::takeover;
 use muster_docker::dynamic::Engine;
 use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, EngineError, Exec, ExecEnd};
 use muster_logic::autoscale::vertical;
@@ -269,8 +270,9 @@ impl Executor {
             self.engine.ensure_network(&network).await?;
         }
         for promotion in &run.continues {
-            let agent = (&*self.mover, &progress.core, &self.observer);
-            takeover::complete(&self.storage, agent, &run.replica.app, promotion).await?;
+            let host =
+                LocalHost { mover: &self.mover, core: &progress.core, observer: &self.observer };
+            takeover::complete(&host, &run.replica.app, promotion).await?;
         }
         let mut needs = missing::needs_of(&progress.core, &run.replica, run.generation).await?;
         missing::check_start(&progress.core, &self.storage, &needs).await?;
@@ -283,9 +285,6 @@ impl Executor {
             }
         }
         for volume in volumes(&run) {
-            if let Some(from) = &run.data_from {
-                self.mover.complete(&volume, from, &progress.core, Some(progress)).await?;
-            }
             self.engine.ensure_volume(&volume).await?;
         }
         let mut container = container(&run, &self.cluster);
@@ -297,7 +296,7 @@ impl Executor {
             true => self.keep_anonymous(&mut container, &progress.core, &mut needs).await?,
             false => Vec::new(),
         };
-        // Fetching the image and the volumes may have taken long.
+        // Fetching the image may have taken long.
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin(&Vec::from_iter(needs.keys().cloned())).await;

@@ -4,7 +4,6 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
-use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -13,14 +12,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::KEEPALIVE_INTERVAL;
 use super::copy::archive_stream;
-use crate::volumes::Mover;
+use crate::volumes::local_host::LocalHost;
 use muster_api::{ApiError, FillVolume, Frame, Frames};
+use muster_data_steps::{Content, Host, Place, incoming};
 use muster_docker::CreateVolume;
-use muster_model::VolumeSpec;
+use muster_model::{Failure, VolumeSpec, is_path_name};
+use muster_storage::{blocking, find, write_failure};
 
 /// A new volume and its user.
-pub(super) struct FillSession {
-    pub(super) mover: Arc<Mover>,
+pub(super) struct FillSession<'a> {
+    pub(super) host: LocalHost<'a>,
     pub(super) request: FillVolume,
     /// The archive to extract. Ends when the user disconnects.
     pub(super) input: Frames,
@@ -30,16 +31,16 @@ pub(super) struct FillSession {
 }
 
 /// Creates the volume once the archive is complete.
-pub(super) async fn fill(filling: FillSession) {
-    let FillSession { mover, request, input, output, stop } = filling;
+pub(super) async fn fill(filling: FillSession<'_>) {
+    let FillSession { host, request, input, output, stop } = filling;
     if output.send(Ok(Frame::Begun)).await.is_err() {
         return;
     }
     let spec = VolumeSpec { name: request.name.clone(), ..VolumeSpec::default() };
     let volume = CreateVolume { app: request.app.to_string(), key: request.key.clone(), spec };
     let archive = SyncIoBridge::new(StreamReader::new(archive_stream(input)));
-    let mut filled =
-        std::pin::pin!(mover.fill(&volume, move |folder| extract(archive, folder, &request)));
+    let write = move |folder: &Path| extract(archive, folder, &request);
+    let mut filled = std::pin::pin!(create(host, &volume, write));
     let last = loop {
         let filled = tokio::select! {
             filled = timeout(KEEPALIVE_INTERVAL, &mut filled) => filled,
@@ -54,6 +55,36 @@ pub(super) async fn fill(filling: FillSession) {
     };
     // The user may have disconnected.
     let _ = output.send(Ok(last)).await;
+}
+
+/// Creates a volume with the files that `write` puts into its folder. Until they are complete, they are in the temporary
+/// volume.
+async fn create(
+    host: LocalHost<'_>,
+    volume: &CreateVolume,
+    write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+) -> Result<(), Failure> {
+    let (storage, name) = (host.storage(), &volume.spec.name);
+    if is_path_name(name) {
+        return Err(format!("invalid volume name `{name}`").into());
+    }
+    let _guard = host.mover.try_lock(name)?;
+    storage.verify(name).await?;
+    if host.exists(name).await? {
+        let has_files = host.content(Place::Volume(name)).await? == Content::Files;
+        if has_files || !incoming::has_content(&host, volume).await? {
+            return Err(format!("this host already has a volume `{name}`").into());
+        }
+        // The agent was stopped before it could move the files there.
+        host.remove(name).await?;
+    }
+    incoming::remove(&host, volume).await?;
+    let folder = find(storage, &incoming::create(&host, volume).await?).await?.folder;
+    if let Err(error) = blocking(move || write(&folder)).await {
+        incoming::remove(&host, volume).await?;
+        return Err(write_failure(&error));
+    }
+    incoming::install(&host, volume).await
 }
 
 /// Returns once everything is on disk.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::backups::{original_of, run_detached};
+use super::fetch::check_versions;
 use super::{COPY_TIMEOUT, standby};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
@@ -27,6 +28,7 @@ use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
+use muster_views::arrivals;
 use muster_views::protection::move_plan;
 use muster_volume_tasks::Api;
 
@@ -37,10 +39,12 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 impl Volumes for Agent {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
+        // Read moves before volumes, so that any move missing from the list is already reflected in the volumes.
+        let moves = cluster.core.query(|core| arrivals::statuses(&core.view())).await?;
         let local = self.local_volumes(&cluster);
         let (all, silent) = self.call_all(&cluster, local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
-        Ok(ClusterVolumes { hosts: hosts.collect(), silent })
+        Ok(ClusterVolumes { hosts: hosts.collect(), silent, moves: Some(moves) })
     }
 
     async fn remove_volumes(
@@ -163,11 +167,13 @@ impl Volumes for Agent {
     ) -> Result<VolumeCopied, ApiError> {
         let cluster = self.cluster()?;
         let (from, to) = (request.from.clone(), request.to.clone());
+        let volume = request.name.clone().unwrap_or_else(|| request.key.clone());
         if from == to {
             return Err(ApiError::user("`from` and `to` are the same host"));
         }
         let check = move |core: &Core| {
             let view = core.view();
+            check_versions(&view, &volume)?;
             [from, to].iter().try_for_each(|id| match view.hosts.get(id) {
                 None => Err(ApiError::user(format!("no host has the id `{id}`"))
                     .hint("use the ids that `muster nodes --json` shows")),

@@ -1,18 +1,37 @@
 //! The first step of a move to this host: checks that the services can run here, and copies their volume.
 
+use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use muster_sync::{Pass, Progress};
+
 use super::LOCK_TIMEOUT;
+use super::local_host::LocalHost;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, CopyVolume, VolumeCopied};
+use muster_data_steps::{Host, incoming};
+use muster_docker::CreateVolume;
+use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::conflicts::Conflict;
+use muster_logic::volumes::handover::is_half_installed;
+use muster_logic::volumes::moves::outdated_host;
 use muster_logic::volumes::protection::{Proposal, Survey};
 use muster_logic::volumes::uses::is_current_here;
-use muster_model::{AppName, Deployment, HostId, ReplicaId, ServiceName, VolumeSpec, is_path_name};
+use muster_model::{
+    AppName, Deployment, Failure, HostId, ReplicaId, ServiceName, VolumeSpec, WallSeconds,
+    is_path_name,
+};
+use muster_storage::aside::{Reason, set_aside};
 use muster_storage::folders::{ALREADY_EXISTS, Folders};
+use muster_storage::size::disk_usage;
+use muster_storage::{blocking, find, write_failure};
 
 impl Agent {
     /// Copies a volume to this host.
@@ -23,6 +42,8 @@ impl Agent {
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();
         let query = move |core: &Core| {
+            // The host that was asked may be too old to check this.
+            check_versions(&core.view(), name.as_ref().unwrap_or(&key))?;
             let declared =
                 core.state().winner(&app).and_then(|revision| revision.volumes.get(&key));
             let moving = name.as_deref().or(declared.map(|spec| spec.name.as_str()));
@@ -44,7 +65,8 @@ impl Agent {
             let declared = declared
                 .map(|(spec, name)| (key, VolumeSpec { name: name.to_owned(), ..spec.clone() }));
             let found = managed.map(|data| (data.key, data.spec)).or(declared);
-            let volume = found.map(|(key, spec)| muster_storage::request(app.as_str(), &key, spec));
+            let volume =
+                found.map(|(key, spec)| muster_data_steps::request(app.as_str(), &key, spec));
             let from = core.membership().address(&from).map(|address| (from, address));
             let paths = set.iter().flat_map(|set| set.data.keys());
             let paths = paths
@@ -79,12 +101,17 @@ impl Agent {
                 ApiError::cluster(failure.reason)
                     .hint("try again later; `muster doctor` lists unfinished moves")
             })?;
+        let name = volume.spec.name.clone();
+        if cluster.core.query(move |core| is_half_installed(&core.view(), &name)).await? {
+            let message = format!("an earlier move of `{}` is not over yet", volume.spec.name);
+            return Err(ApiError::user(message).hint("try again in a moment"));
+        }
         if self.has_current_copy(cluster, &volume.spec.name, &from.0).await? {
             return Ok(VolumeCopied { size: 0, sent: 0 });
         }
         let replace = replace.then(|| cluster.core.now().wall);
-        let copied = cluster.mover.prepare(&volume, &from, replace).await;
-        // Report the temporary volume, from which other hosts detect the move.
+        let copied = precopy(cluster.local_host(), &volume, &from, replace).await;
+        // Report the temporary volume.
         cluster.observer.observe().await;
         let copied = copied.map_err(|failure| {
             ApiError::cluster(format!(
@@ -128,6 +155,69 @@ impl Agent {
         }
         Ok(is_current)
     }
+}
+
+/// Refuses a move before anything is copied if its order would be refused.
+pub(super) fn check_versions(view: &ClusterView<'_>, volume: &str) -> Result<(), ApiError> {
+    let Some(host) = outdated_host(view) else { return Ok(()) };
+    let refusal = Conflict::Unsupported { volume: volume.to_owned(), host: host.to_owned() };
+    Err(ApiError::user(refusal.to_string()).hint(refusal.hint()))
+}
+
+/// Copies a volume that containers on another host may still be using. If `replace` has the current time, an existing
+/// copy is set aside. The caller holds the lock of the volume. After a failure, the next attempt continues the copy.
+#[tracing::instrument(name = "volume", skip_all, fields(id = %volume.spec.name))]
+async fn precopy(
+    host: LocalHost<'_>,
+    volume: &CreateVolume,
+    from: &(HostId, SocketAddr),
+    replace: Option<WallSeconds>,
+) -> Result<Arc<Progress>, Failure> {
+    tracing::info!(host = %from.0, "copying a volume to this host");
+    let name = &volume.spec.name;
+    if let Some(now) = replace.filter(|_| !is_path_name(name)) {
+        replace_old_copy(host, volume, now).await?;
+    }
+    let (copy, copied) = (incoming::reserve(&host, volume).await?, Arc::default());
+    let folder = find(host.storage(), &copy).await?.folder;
+    host.mover.copy((name, folder), from, Pass::Early, &copied).await?;
+    host.check_room(name, &copy).await?;
+    Ok(copied)
+}
+
+/// Sets the old copy of a volume aside, and starts the new one with its files, so that only the differences are
+/// transferred.
+async fn replace_old_copy(
+    host: LocalHost<'_>,
+    volume: &CreateVolume,
+    now: WallSeconds,
+) -> Result<(), Failure> {
+    let (storage, name) = (host.storage(), &volume.spec.name);
+    let all = storage.local_volumes(false).await?;
+    let Some(old) = all.into_iter().find(|volume| volume.name == *name) else { return Ok(()) };
+    if let Some(user) = old.containers.first() {
+        return Err(format!(
+            "container `{user}` uses volume `{name}` on this host; remove it first"
+        )
+        .into());
+    }
+    let folder = find(storage, name).await?.folder;
+    let is_short =
+        move || Ok(space_of(&folder).is_some_and(|space| space.free < disk_usage(&folder).bytes));
+    if blocking(is_short).await.map_err(|error| write_failure(&error))? {
+        return Err(format!(
+            "this host has no space to keep its old copy of `{name}`; remove that with `muster \
+             volume rm --host HOST {name}`"
+        )
+        .into());
+    }
+    incoming::remove(&host, volume).await?;
+    let new = find(storage, &incoming::create(&host, volume).await?).await?.folder;
+    let Some(old) = set_aside(storage, name, Reason::Replaced, now).await? else { return Ok(()) };
+    let copy = move || {
+        muster_sync::copy(&old, &new, Pass::Early, &Progress::default(), UnixStream::pair()?)
+    };
+    blocking(copy).await.map_err(|error| write_failure(&error))
 }
 
 /// Checks that this host can run the services that use a volume. Otherwise, they would not start after the move.

@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::commit;
 use crate::cluster::Cluster;
+use muster_data_steps::retire;
 use muster_docker::Labelled;
-use muster_logic::core::{Core, StandbyEvent};
+use muster_logic::core::Core;
 use muster_logic::volumes::folders::{DISAPPEARED, work};
-use muster_model::{Failure, Liveness, Takeover};
+use muster_model::{Failure, Liveness};
 use muster_storage::aside::{Reason, set_folder_aside};
 use muster_storage::copies::part_of;
 use muster_storage::folders::{Folders, exists};
-use muster_storage::start_gate::await_release;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -42,7 +41,7 @@ impl Cluster {
         let (storage, folders) = (&self.storage, self.storage.folders());
         let before = (folders.all(), folders.blocked());
         for path in work.moved.keys() {
-            log(path, self.retire_folder(path).await);
+            log(path, retire::former_folder(&self.local_host(), path).await);
         }
         let mut blocked = BTreeMap::new();
         for path in work.held.keys().chain(&work.reserved) {
@@ -79,39 +78,6 @@ impl Cluster {
         if before != (folders.all(), folders.blocked()) {
             self.observer.observe().await;
         }
-    }
-
-    /// Sets aside a folder that has moved, and leaves the name of its host in its place.
-    async fn retire_folder(&self, path: &str) -> Result<(), Failure> {
-        let (storage, Ok(_guard)) = (&self.storage, self.mover.try_lock(path)) else {
-            return Ok(());
-        };
-        // It may have come back before the lock was free.
-        let name = path.to_owned();
-        let moved = self.core.query(move |core| work(&core.view()).moved.remove(&name)).await;
-        let Ok(Some((host, takeover))) = moved else { return Ok(()) };
-        // The old data is set aside once its disk is back.
-        if storage.absence(path).await?.is_some_and(|absence| absence.lacks_disk()) {
-            return Ok(());
-        }
-        let is_ours = storage.folders().is_original(path);
-        if is_ours {
-            await_release(storage, path, Duration::ZERO).await?;
-            if let Some(found) = storage.volume(path).await? {
-                let (reason, at) = match &takeover {
-                    Some(Takeover { at, .. }) => (Reason::Superseded, *at),
-                    None => (Reason::Moved, self.core.now().wall),
-                };
-                set_folder_aside(storage, (path, found.folder), reason, at).await?;
-            }
-            storage.remove_volume(path).await?;
-        }
-        storage.on_folder(path, move |folders, path| folders.mark_moved(path, &host)).await?;
-        if let Some(takeover) = takeover {
-            commit(&self.core, StandbyEvent::TookOver([path.to_owned()].into(), takeover.number))
-                .await?;
-        }
-        Ok(())
     }
 
     /// Sets the standby copy of a folder aside once the volume of that copy is gone, as after `down -v`. Nobody checks the

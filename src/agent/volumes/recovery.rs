@@ -18,6 +18,7 @@ use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, Volume
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, split};
+use muster_logic::volumes::moves::is_changing_hosts;
 use muster_logic::volumes::uses::local_uses;
 use muster_model::{HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
@@ -185,6 +186,12 @@ impl Cluster {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let swap = async {
             let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
+            let name = volume.to_owned();
+            let is_moving =
+                self.core.query(move |core| is_changing_hosts(&core.view(), &name)).await;
+            if is_moving.map_err(|error| error.message)? {
+                return Err(format!("volume `{volume}` is moving between hosts"));
+            }
             let created = aside::create(storage, volume, Reason::Replaced, now).await;
             let (_, spare) = created.map_err(|failure| failure.reason)?;
             let new = content(volume, new).await.map_err(|failure| failure.reason)?;

@@ -11,13 +11,13 @@ use futures_util::future::try_join_all;
 use muster_sync::{Pass, Watcher};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncWriteExt, Interest};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::io::SyncIoBridge;
 
-use super::{POLL_INTERVAL, commit};
+use super::legacy;
 use crate::cluster::Cluster;
-use muster_logic::core::{Core, StandbyEvent};
-use muster_logic::volumes::handover::{may_hand_over, other_recipient};
+use muster_logic::core::Core;
+use muster_logic::volumes::moves::is_sealed;
 use muster_model::HostId;
 use muster_storage::start_gate::{STOP_TIMEOUT, await_release};
 use muster_storage::{aside, blocking, plain_folder};
@@ -25,9 +25,6 @@ use muster_swarm::{RecvStream, SendStream};
 
 /// Batches change events. The kernel queues 16,384 of them by default.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(25);
-
-/// Maximum wait for the plan of a move, and for the recipient's list of volumes. The recipient retries.
-const GOSSIP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One for the process, because inotify instances are scarce.
 static WATCHER: LazyLock<Option<Watcher>> = LazyLock::new(|| Watcher::new().ok());
@@ -75,7 +72,7 @@ pub(crate) async fn serve_changes(
     }
 }
 
-/// Sends a volume to another host. If `last` is set, first hands it over.
+/// Sends a volume to another host. If `last` is set, no container may be using it.
 #[tracing::instrument(name = "volume", skip_all, fields(id = %name))]
 pub(crate) async fn serve(
     cluster: &Cluster,
@@ -115,7 +112,7 @@ fn send(
     to.shutdown()
 }
 
-/// Returns the folder of a volume, after handing it over if it moves to a host.
+/// Returns a volume's folder. `to` is the host requesting the final sync, if any.
 async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<PathBuf, String> {
     let storage = &cluster.storage;
     storage.verify(name).await?;
@@ -140,58 +137,18 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
     {
         return await_release(storage, name, STOP_TIMEOUT).await.map(|()| folder);
     }
-    // The move may be cancelled while containers are still using the volume.
-    let deadline = Instant::now() + STOP_TIMEOUT;
-    loop {
-        let released = await_release(storage, name, GOSSIP_TIMEOUT).await;
-        await_recipient(cluster, name, &to).await?;
-        if released.is_ok() || Instant::now() > deadline {
-            break released?;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    // A restore must not swap the content in the middle of a handover.
-    let _guard = cluster.mover.lock(name, STOP_TIMEOUT).await.map_err(|failure| failure.reason)?;
-    storage.verify(name).await?;
     let (volume, host) = (name.to_owned(), to.clone());
-    let other = move |core: &Core| {
+    let query = move |core: &Core| {
         let view = core.view();
-        other_recipient(&view, &volume, &host).map(|other| view.host_name(other))
+        (
+            is_sealed(&view, &volume, &host),
+            view.hosts.get(&host).is_some_and(|it| it.facts.commits_moves),
+        )
     };
-    if let Some(other) = cluster.core.query(other).await.map_err(|error| error.message)? {
-        return Err(format!("the host has handed it over to `{other}`"));
+    match cluster.core.query(query).await.map_err(|error| error.message)? {
+        (true, _) => await_release(storage, name, Duration::ZERO).await?,
+        (false, true) => return Err("the host has cancelled the move".to_owned()),
+        (false, false) => legacy::hand_over(cluster, name, to).await?,
     }
-    tracing::info!(%to, "handing a volume over");
-    commit(&cluster.core, StandbyEvent::HandedOver(name.to_owned(), to)).await?;
-    let deadline = Instant::now() + STOP_TIMEOUT;
-    loop {
-        let volume = name.to_owned();
-        let is_starting = cluster.core.query(move |core| core.is_starting_on(&volume)).await;
-        match is_starting.map_err(|error| error.message)? {
-            false => break,
-            true if Instant::now() > deadline => {
-                return Err("a container is starting on it".to_owned());
-            }
-            true => sleep(POLL_INTERVAL).await,
-        }
-    }
-    await_release(storage, name, STOP_TIMEOUT).await?;
     Ok(folder)
-}
-
-/// Waits until gossip has delivered the move and the recipient's partial copy.
-async fn await_recipient(cluster: &Cluster, name: &str, to: &HostId) -> Result<(), String> {
-    let deadline = Instant::now() + GOSSIP_TIMEOUT;
-    loop {
-        let (name, to) = (name.to_owned(), to.clone());
-        let is_known =
-            cluster.core.query(move |core| may_hand_over(&core.view(), &name, &to)).await;
-        match is_known.map_err(|error| error.message)? {
-            true => return Ok(()),
-            false if Instant::now() > deadline => {
-                return Err("the host knows of no such move".to_owned());
-            }
-            false => sleep(POLL_INTERVAL).await,
-        }
-    }
 }

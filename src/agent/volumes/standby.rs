@@ -2,13 +2,13 @@
 //! takes over.
 //!
 //! `task` schedules the work on this host's copies, `update` brings one up to date, `preserve` sets it aside if that
-//! would empty it, `quiesce` pauses services while another host copies their volumes, `takeover` turns a copy into the
-//! actual volume, and `promotion` does this for users.
+//! would empty it, `quiesce` pauses services while another host copies their volumes, and `promotion` lets users
+//! continue from a copy. [`muster_data_steps`] turns one into the actual volumes.
 
 mod preserve;
 mod promotion;
 pub(crate) mod quiesce;
-pub(crate) mod takeover;
+
 pub(crate) mod task;
 mod update;
 

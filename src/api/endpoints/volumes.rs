@@ -96,6 +96,24 @@ pub struct ClusterVolumes {
     pub hosts: Vec<HostVolumes>,
     /// Hosts that did not respond.
     pub silent: Vec<SilentHost>,
+    /// Moves that are under way, and those that were cancelled since their app last changed. Older agents omit it,
+    /// and members do not get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves: Option<Vec<MoveStatus>>,
+}
+
+/// The move of a volume or folder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MoveStatus {
+    /// Its Docker name or path.
+    pub volume: String,
+    /// Name of the source.
+    pub from: String,
+    /// Name of the target.
+    pub to: String,
+    /// Why the move was cancelled. The data is then still on the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// Volumes on a host.
@@ -267,6 +285,8 @@ async fn volumes(cx: RequestContext) -> Response {
         for host in all.hosts.iter_mut().filter(|_| cx.permissions.is_member()) {
             host.volumes.retain_mut(|view| narrow(view, &cx.permissions));
         }
+        // Only operators move data, and the reason for a failure can name containers of other projects.
+        all.moves.take_if(|_| cx.permissions.is_member());
         all
     }))
 }

@@ -43,7 +43,7 @@ impl Volumes for FakeBackend {
             volumes.extend(matching.map(|(request, _)| volume(&request.name, None)));
             HostVolumes { host: (*host).to_owned(), volumes }
         });
-        Ok(ClusterVolumes { hosts: hosts.collect(), silent: Vec::new() })
+        Ok(ClusterVolumes { hosts: hosts.collect(), ..ClusterVolumes::default() })
     }
 
     async fn remove_volumes(

@@ -114,6 +114,7 @@ impl Core {
         self.track_engines(now.moment);
         self.track_runs(now.moment);
         self.watch_standbys(now.moment);
+        self.advance_moves(None, self.is_settled(now), out);
         self.plan_apps(now, out);
         self.report_lost_hosts(now.moment, out);
         self.reconcile_fleet(now, out);
@@ -261,6 +262,7 @@ impl Core {
         }
         freeze(&mut desired, &view, machine.seen(), &frozen);
         hold_outdated(&mut desired, &view);
+        self.moves.hold(&mut desired, &view, machine.seen());
         let writers = hold_writers(&mut desired, &view, machine);
         let around = (&view, &self.membership, &self.watched.leases, settled);
         let witness = self.watched.leases.report(&self.state, &self.membership);

@@ -14,7 +14,6 @@ use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::membership::Membership;
 use crate::view::ClusterView;
-use crate::volumes::moves::{self, Move, planned};
 use crate::volumes::planned_data;
 use crate::volumes::shares::FAST_MEMBERS_MAX;
 use crate::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, written_groups};
@@ -120,8 +119,8 @@ impl Fence {
     ) -> (BTreeSet<HostId>, Option<BTreeSet<String>>) {
         let peer = peer_of(view.state, view.me);
         (self.peer, self.renewed, self.next_check) = (peer.cloned(), leases.renewed, None);
-        let leaving = leaving(view);
-        let volumes = self.fenced_volumes(now, (view, membership), &leaving);
+
+        let volumes = self.fenced_volumes(now, (view, membership));
         let absent = peer.filter(|peer| membership.liveness(peer) == Liveness::Dead);
         let unannounced =
             absent.map(|peer| leases.unannounced(view.state, peer)).unwrap_or_default();
@@ -129,8 +128,7 @@ impl Fence {
             desired.iter().map(|item| guard(view, seen, item, &volumes)).collect();
         // A host with copies tracks its contact in advance, so that a takeover need not wait for it.
         let has_copies = view.state.standbys_of(view.me).is_some_and(|own| !own.copies.is_empty());
-        let mut terminating = terminating_writers(view, seen, desired);
-        terminating.extend(terminating_users(&leaving, seen, desired));
+        let terminating = terminating_writers(view, seen, desired);
         let has_writers = guards.iter().any(Option::is_some) || !terminating.is_empty();
         self.overdue.clear();
         if !has_writers && volumes.is_empty() && peer.is_none() && !has_copies {
@@ -178,9 +176,7 @@ impl Fence {
                 }
             }
         }
-        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto)
-            || !terminating.is_empty()
-            || !leaving.is_empty();
+        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto) || !terminating.is_empty();
         self.overdue.extend(terminating.into_iter().filter(|_| is_overdue));
         let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
         (voters.unwrap_or_default(), Some(volumes))
@@ -238,7 +234,6 @@ impl Fence {
         &mut self,
         now: Moment,
         (view, membership): (&ClusterView<'_>, &Membership),
-        leaving: &[Move],
     ) -> BTreeSet<String> {
         let here =
             view.plans.values().filter(|plan| plan.pins.values().any(|host| host == view.me));
@@ -246,7 +241,7 @@ impl Fence {
         let auto = all.filter(|group| group.rules.auto);
         let mut volumes: BTreeSet<String> =
             auto.flat_map(|group| group.volumes.into_keys()).collect();
-        volumes.extend(leaving.iter().map(|one| one.spec.name.clone()));
+
         let reported = view.state.standbys_of(view.me).and_then(|own| own.fenced.as_ref());
         let former = reported.map(|reported| reported - &volumes).unwrap_or_default();
         let last = self.last_contact(now, membership, None);
@@ -317,27 +312,6 @@ fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>)
     membership.last_majority(members).is_some_and(|last| now.since(last) < SLOW.contact)
 }
 
-/// Returns this host's outgoing moves of volumes with automatic failover.
-fn leaving(view: &ClusterView<'_>) -> Vec<Move> {
-    let mut all = moves::in_progress(view);
-    all.retain(|one| one.from == *view.me && one.spec.standby.is_some_and(|rules| rules.auto));
-    all
-}
-
-/// Returns the replicas that are still stopping for these moves.
-fn terminating_users(
-    moves: &[Move],
-    seen: &Observation,
-    desired: &[Desired<'_>],
-) -> Vec<ReplicaId> {
-    let replicas = seen.containers.iter().map(|container| &container.replica);
-    let users = replicas.filter(|replica| {
-        moves.iter().any(|one| one.app == replica.app && one.services.contains(&replica.service))
-    });
-    let users = users.cloned().collect();
-    seen.terminating_containers(&users, desired).map(|one| one.replica.clone()).collect()
-}
-
 /// Returns true if a replica mounts local data with a matching name.
 fn mounts(view: &ClusterView<'_>, item: &Desired<'_>, matches: impl Fn(&String) -> bool) -> bool {
     let revision = view.state.revision(&item.assignment.replica.app, &item.assignment.revision);
@@ -370,16 +344,8 @@ fn guard(
         is_elsewhere: false,
         is_shared: false,
     });
-    // A move waits for the runs of jobs, so they have to finish here.
-    let is_run =
-        view.plans.get(app).is_some_and(|plan| plan.run(&item.assignment.replica).is_some());
-    let is_awaited = |volume: &String| {
-        is_run
-            && planned(view, app).iter().any(|one| one.spec.name == *volume && one.from == *view.me)
-    };
     written.into_iter().fold(unlisted, |known: Option<Guard>, group| {
-        let volumes = group.volumes.keys().filter(|volume| !is_awaited(volume));
-        let mut places = volumes.filter_map(|volume| takeover_host(view, app, volume));
+        let mut places = group.volumes.keys().filter_map(|volume| takeover_host(view, app, volume));
         let is_elsewhere = places.any(|host| host != view.me);
         Some(Guard {
             is_auto: group.rules.auto

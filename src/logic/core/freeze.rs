@@ -21,21 +21,28 @@ pub enum Freeze {
     Starts,
 }
 
-/// Stops the replicas that may not use a frozen volume. Programs that run to their end are only kept from starting,
-/// because they would begin again.
+/// Stops the replicas that may not use a frozen volume.
 pub(super) fn freeze(
     desired: &mut [Desired<'_>],
     view: &ClusterView<'_>,
     seen: &Observation,
     frozen: &BTreeMap<String, Freeze>,
 ) {
-    if frozen.is_empty() {
-        return;
-    }
-    for item in desired {
+    affected(desired, view, seen, frozen).for_each(|item| item.keep_stopped(None));
+}
+
+/// Returns those replicas. Programs that run to their end are only included until they start, because they would begin
+/// again.
+pub(super) fn affected<'d, 'a>(
+    desired: &'d mut [Desired<'a>],
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    frozen: &BTreeMap<String, Freeze>,
+) -> impl Iterator<Item = &'d mut Desired<'a>> {
+    desired.iter_mut().take_while(|_| !frozen.is_empty()).filter(move |item| {
         let replica = &item.assignment.replica;
         let revision = view.state.revision(&replica.app, &item.assignment.revision);
-        let Some(revision) = revision else { continue };
+        let Some(revision) = revision else { return false };
         let runs = seen.containers.iter().any(|container| {
             container.replica == *replica && container.state == ContainerState::Running
         });
@@ -60,10 +67,8 @@ pub(super) fn freeze(
                 matches!(container.state, ContainerState::Exited { code, .. } if code != 0);
             container.replica == *replica && !is_retried
         });
-        if is_frozen && !(exits && has_begun) {
-            item.keep_stopped(None);
-        }
-    }
+        is_frozen && !(exits && has_begun)
+    })
 }
 
 #[cfg(test)]

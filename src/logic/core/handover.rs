@@ -4,18 +4,21 @@ use super::{Core, Effect};
 use crate::host::Desired;
 use crate::view::ClusterView;
 use crate::volumes::handover::{
-    Handover, awaits_takeover, is_arriving, may_be_outdated, outdated, valid,
+    Handover, awaits_takeover, handover, is_arriving, may_be_outdated, valid,
 };
+use crate::volumes::moves::ordering_revision;
 use crate::volumes::uses::uses;
-use crate::volumes::{may_mount, moves, planned_data, planned_revision};
-use muster_model::SealedRevision;
+use crate::volumes::{may_mount, planned_data, planned_revision};
+use muster_model::{Plan, SealedRevision};
 
-/// Stops replicas that would use a stale copy of a volume.
+/// Stops replicas that would use a stale or incomplete copy of a volume.
 pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
-    // Only apps with managed data share it, or get it by other means than the start of a container.
-    let manages = |app| planned_revision(view, app).is_some_and(SealedRevision::manages_data);
-    let moving = view.plans.keys().any(|app| manages(app)).then(|| moves::in_progress(view));
-    if moving.is_none() && !may_be_outdated(view, view.me) {
+    // Only these apps share data, or get it by other means than the start of a container.
+    let is_exposed = |plan: &&Plan| {
+        planned_revision(view, &plan.app).is_some_and(SealedRevision::manages_data)
+            || ordering_revision(view, plan).is_some()
+    };
+    if !view.plans.values().any(is_exposed) && !may_be_outdated(view, view.me) {
         return;
     }
     for item in desired {
@@ -26,22 +29,14 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
         let mut data = planned_data(view, (revision, &item.deployment), &replica.service)
             .into_iter()
             .chain(own);
-        let planned = || moves::planned(view, &replica.app);
         let reason = data.find_map(|data| {
-            let managed = planned_revision(view, &replica.app)
-                .and_then(|planned| planned.data.managed.get(&data.name));
-            let is_taken_along = moving.iter().flatten().any(|one| {
-                one.app != replica.app
-                    && [&one.from, &one.to].contains(&view.me)
-                    && sharing_with(view, one).contains(&data.name)
-            });
-            if is_taken_along || managed.is_some() && is_arriving(view, &data.name) {
+            if is_arriving(view, &data.name) {
                 return Some("waiting for its data to move");
             }
             if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
                 return Some("waiting for another app to switch to the standby copy of its volume");
             }
-            outdated(view, &data.name, view.me, planned).map(|found| match found {
+            handover(view, &data.name, view.me).map(|found| match found {
                 Handover::Done(_) => "its volume has moved to another host",
                 Handover::Pending(_) => {
                     "its volume may have moved; waiting for the host that was receiving it"
@@ -53,14 +48,6 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
             item.kept_out = reason;
         }
     }
-}
-
-/// Returns everything that moves together with a volume.
-fn sharing_with(view: &ClusterView<'_>, one: &moves::Move) -> Vec<String> {
-    let all = moves::planned(view, &one.app).into_iter();
-    all.filter(|other| !other.services.is_disjoint(&one.services))
-        .map(|other| other.spec.name)
-        .collect()
 }
 
 impl Core {

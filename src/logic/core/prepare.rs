@@ -1,7 +1,7 @@
 //! Collects everything that is needed to run an assigned replica.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
@@ -17,12 +17,12 @@ use crate::network::names::replica_name;
 use crate::plan::gang::environment;
 use crate::plan::targets::{pod_containers, spec_of};
 use crate::view::ClusterView;
-use crate::volumes::standby::work::{continues, incoming_takeover};
-use crate::volumes::{moves, planned_data, planned_revision};
+use crate::volumes::standby::work::continues;
+use crate::volumes::{planned_data, planned_revision};
 use muster_model::{
-    AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
-    NetworkBlock, NetworkName, Phase, Plan, ReplicaId, RolloutOrder, SealedRevision, ServiceName,
-    Step, StoreWrite, VolumeSpec,
+    AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, Intent, NetworkBlock,
+    NetworkName, Phase, Plan, ReplicaId, RolloutOrder, SealedRevision, ServiceName, Step,
+    StoreWrite, VolumeSpec,
 };
 
 /// Returns the replicas assigned to this host in all plans, with their deployments.
@@ -250,13 +250,6 @@ impl ReplicaBuilder<'_, '_> {
         let names =
             volumes.values().map(|spec| &spec.name).chain(data.iter().map(|data| &data.name));
         let continues = continues(self.view, revision, names)?;
-        let has_continued =
-            |spec: &VolumeSpec| incoming_takeover(self.view, app, &spec.name).is_some();
-        let data_from = match volumes.values().any(has_continued) {
-            // The move was before.
-            true => None,
-            false => self.source_host(app, &volumes)?,
-        };
         let container = step.map_or(&desired.deployment.container, |(_, step)| &step.container);
         let image_sources = self.view.image_sources(&container.image);
         let mut container = container.clone();
@@ -284,7 +277,7 @@ impl ReplicaBuilder<'_, '_> {
             container,
             networks,
             volumes,
-            data_from,
+            data_from: None,
             continues,
             keeps_data: step.is_none() && !desired.deployment.is_one_shot(),
             resolver: resolver_address(self.subnet),
@@ -315,26 +308,6 @@ impl ReplicaBuilder<'_, '_> {
             None => spec.clone(),
         };
         wanted.map(|(key, spec)| (key.clone(), fill(spec))).collect()
-    }
-
-    /// Returns the host from which the volumes of a replica move to this one. The plan says so, whichever revision the
-    /// replica has.
-    fn source_host(
-        &self,
-        app: &AppName,
-        volumes: &BTreeMap<String, VolumeSpec>,
-    ) -> Result<Option<(HostId, SocketAddr)>, Failure> {
-        let moves = if volumes.is_empty() { Vec::new() } else { moves::planned(self.view, app) };
-        let is_mounted = |name: &str| volumes.values().any(|spec| spec.name == name);
-        let from = moves.iter().find(|one| is_mounted(&one.spec.name)).map(|one| &one.from);
-        let Some(from) = from.filter(|from| *from != self.view.me) else { return Ok(None) };
-        if self.view.state.is_removed(from) {
-            // The user has given up its data.
-            return Ok(None);
-        }
-        let host = self.view.hosts.get(from);
-        let host = host.ok_or_else(|| format!("host `{from}`, which had its data, is unknown"))?;
-        Ok(Some((from.clone(), host.facts.address)))
     }
 
     /// Returns the devices that the plan assigns to a replica, as they exist on this host.

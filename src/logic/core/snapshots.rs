@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::host::{Desired, HostMachine};
 use crate::view::ClusterView;
-use crate::volumes::handover::{awaits_takeover, is_arriving};
+use crate::volumes::handover::is_in_transit;
 use crate::volumes::moves::incoming;
 use crate::volumes::snapshots::result_of;
 use muster_model::{AppName, ContainerState, SnapshotReport, SnapshotStage};
@@ -59,10 +59,9 @@ pub(super) fn reports(
         });
         let takes_part = progress.snapshot.data.contains_key(view.me)
             || plan.assignments.iter().any(|assignment| assignment.host == *view.me);
-        // The coordinator may have missed a move or takeover to this host. A snapshot would record the volume as empty.
+        // The coordinator may have missed a move or takeover. A snapshot would record an empty or stale volume.
         let is_incomplete = |name: &String| {
-            is_arriving(view, name)
-                || awaits_takeover(view, name, view.me).is_some()
+            is_in_transit(view, name)
                 || view.has_volume(view.me, &incoming(name)) && !view.has_volume(view.me, name)
         };
         let mut data = progress.snapshot.data.get(view.me).into_iter().flatten();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Core, Effect, Now};
 use crate::volumes::handover::taken_over_by;
+use crate::volumes::moves::{RequestId, Step};
 use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
@@ -26,10 +27,12 @@ pub enum StandbyEvent {
     Removed(String),
     /// Volumes continue from its copy, or were put aside, by the takeover with this number.
     TookOver(BTreeSet<String>, u64),
-    /// It is about to send the last changes of a volume to a host.
+    /// It is about to send the last changes of a volume to a host with a released version.
     HandedOver(String, HostId),
-    /// It has received all of a volume that moves here.
+    /// It has received a whole volume through a legacy move.
     Arrived(String),
+    /// It has finished a [task](Core::move_tasks) of a move, or failed for this reason.
+    MoveStep((RequestId, Step), Result<(), String>),
     /// It has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
     /// A round on the witness has ended with the peer's lease, or with an error.
@@ -69,6 +72,9 @@ impl Core {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
         match event {
             StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
+            StandbyEvent::MoveStep(task, result) => {
+                return self.advance_moves(Some((task, result)), false, out);
+            }
             StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
             StandbyEvent::Stalled(name, Some(reason)) => _ = report.stalled.insert(name, reason),
             StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),

@@ -40,7 +40,7 @@ use crate::view::ClusterView;
 use crate::volumes::handover::{awaits_takeover, moved_to};
 use crate::volumes::{last_run, mounted, moves};
 use muster_model::{
-    AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource,
+    AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource, Placement,
     ReplicaData, Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
     is_path_name, is_within,
 };
@@ -95,7 +95,7 @@ pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<Stri
 /// Locates everything that services mount.
 pub fn locate(input: LocateInput<'_>) -> Located {
     let mut units = units(input.revision);
-    let arriving = pending_moves(&input, &units);
+    let arriving = ordered_moves(&units);
     let n_services = units.len();
     units.extend(replicas::units(input.revision));
     let from = |(service, (from, _)): (&&ServiceName, &(HostId, HostId))| {
@@ -277,64 +277,19 @@ fn all_units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     units.filter(|unit| !unit.data.is_empty()).collect()
 }
 
-/// Returns the services whose volumes move to another host, with both hosts: as requested by this revision, or by an
-/// earlier one whose move is not complete.
-fn pending_moves<'a>(
-    input: &LocateInput<'_>,
-    units: &[PlacementUnit<'a>],
-) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
-    let LocateInput { view, revision, .. } = input;
-    // `down` cancels a move, unless a part of it has arrived.
-    let winner = last_run(view, &revision.app).filter(|last| {
-        view.state.winner(&revision.app) == Some(last) || moves::is_partially_complete(view, last)
-    });
-    let hosts = |deployment: &Deployment| {
-        let placement = &deployment.placement;
-        placement.data_from.clone().zip(placement.data_host.clone())
+/// Returns the services whose volumes this revision moves, with the source and the target.
+fn ordered_moves<'a>(units: &[PlacementUnit<'a>]) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
+    let hosts = |unit: &PlacementUnit<'a>| {
+        let placement = &unit.deployment.placement;
+        Some((unit.name, placement.data_from.clone().zip(placement.data_host.clone())?))
     };
-    let moving = units.iter().filter_map(|unit| {
-        if let Some(hosts) = hosts(&unit.deployment) {
-            return Some((unit.name, hosts));
-        }
-        let winner = winner.filter(|winner| !has_failed_over(view, winner, &unit.data));
-        let before = winner.and_then(|winner| winner.deployment(unit.name));
-        // If the revision names a host itself, the move is over.
-        let before = before.filter(|_| unit.deployment.placement.data_host.is_none())?;
-        let (from, to) = hosts(before)?;
-        // A volume that this revision adds was never part of the move.
-        let moved = &winner?.local_data(before) & &unit.data;
-        is_in_flight(input, &moved, &to).then_some((unit.name, (from, to)))
-    });
-    moving.collect()
-}
-
-/// Returns true if data that was sent to a host may not be complete there.
-fn is_in_flight(input: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
-    let facts = input.view.hosts.get(to).map(|host| host.facts);
-    let has_data = |name: &str| match input.found.get(to) {
-        Some(all) => all.contains_key(name),
-        None => facts.is_some_and(|facts| facts.has_volume(name)),
-    };
-    let has_all =
-        data.iter().all(|data| has_data(key(data)) && !has_data(&moves::incoming(&data.name)));
-    !has_all && !input.view.state.is_removed(to)
-}
-
-/// Returns true if data has continued from a standby copy since a revision was accepted.
-fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<LocalData>) -> bool {
-    let takeovers = view.plans.get(&winner.app).map(|plan| &plan.takeovers);
-    let mut found = data.iter().filter_map(|data| takeovers?.get(&data.name));
-    found.any(|takeover| winner.sequence <= takeover.sequence)
+    units.iter().filter_map(hosts).collect()
 }
 
 /// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to
 /// the app, another app may know.
 fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
     let mut last = locations_of(view, &revision.app);
-    // If the revision cancels a move, the data is still on the old host, even if the new one does not respond.
-    let moving = moves::in_progress(view).into_iter().filter(|one| one.app == revision.app);
-    let moving = moving.filter(|one| !view.state.is_removed(&one.from));
-    last.extend(moving.map(|one| (one.spec.name, one.from)));
     let with_managed = |revision: &Revision| -> BTreeSet<String> {
         mounted(view, revision).into_iter().chain(revision.data.managed.keys().cloned()).collect()
     };
@@ -369,8 +324,10 @@ pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<St
     let mut last = BTreeMap::new();
     for revision in before.iter().filter(|revision| revision.intent == Intent::Run) {
         for unit in units(revision) {
-            let host =
-                unit.deployment.placement.data_host.as_ref().unwrap_or(&revision.origin.host);
+            let Placement { data_from, data_host, .. } = &unit.deployment.placement;
+            // Start at the source, since the move may have been cancelled. If it committed, the handover leads to the target.
+            let source = data_from.as_ref().filter(|source| !state.is_removed(source));
+            let host = source.or(data_host.as_ref()).unwrap_or(&revision.origin.host);
             let files = unit.data.iter().filter(|data| data.begins == DataOrigin::Before);
             last.extend(files.map(|data| (data.name.clone(), host.clone())));
         }

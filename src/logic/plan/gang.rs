@@ -106,7 +106,7 @@ impl Planner<'_> {
     /// Checks the members of a running gang.
     fn check_gang(&mut self, state: &mut GangState, members: Vec<Assignment>, target: &Target<'_>) {
         let fates: Vec<MemberState> =
-            members.iter().map(|member| self.member_state(member)).collect();
+            members.iter().map(|member| self.member_state(member, target)).collect();
         let failed = fates.iter().find_map(|fate| match fate {
             MemberState::Failed(message) => Some(message.clone()),
             MemberState::Healthy | MemberState::Finished | MemberState::Lost(_) => None,
@@ -153,7 +153,7 @@ impl Planner<'_> {
         }
     }
 
-    fn member_state(&self, member: &Assignment) -> MemberState {
+    fn member_state(&self, member: &Assignment, target: &Target<'_>) -> MemberState {
         let name = format!("rank {}", member.replica.index.saturating_sub(1));
         let status = self.view.last_status(member);
         if member.done || status.is_some_and(|status| status.phase == Phase::Completed) {
@@ -168,6 +168,9 @@ impl Planner<'_> {
         }
         if self.view.is_gone(&member.host) {
             return MemberState::Lost(format!("the host of {name} is dead"));
+        }
+        if self.is_superseded(member, target) {
+            return MemberState::Lost(format!("the data of {name} is on another host"));
         }
         let highest = self.highest.get(&member.replica).copied().unwrap_or_default();
         if highest > member.generation {

@@ -18,6 +18,7 @@ use self::outcome::mark_completed;
 use super::Planner;
 use super::targets::{Target, Targets, run_of};
 use crate::cron;
+use crate::volumes::handover::moved_to;
 use muster_model::{
     Assignment, Cause, Concurrency, Deployment, HostId, Job, Liveness, MissedFires, ReplicaId, Run,
     RunAction, RunRequest, RunState, Runs, Schedule, ServiceName, SkipReason, SkippedRun, Variant,
@@ -314,11 +315,16 @@ impl<'a> Planner<'a> {
         let target = Target { deployment, revision, spec_hash: &prior.spec_hash, policy };
         let data = self.pins_of(&target);
         let volumes = self.view.hosts.get(&prior.host).map(|host| &host.facts.volumes);
+        let has_moved = |name: &str| {
+            let is_takeover =
+                self.takeovers.get(name).is_some_and(|it| !it.moved && it.supersedes(&prior.host));
+            !is_takeover && moved_to(self.view, name, &prior.host).is_some()
+        };
         let is_stranded = |(name, host): &(String, HostId)| {
-            // The move of a volume was cancelled before the run could start. It would get an empty one.
-            *host != prior.host
-                && self.view.volume_host(name).is_some()
-                && volumes.is_some_and(|volumes| !volumes.contains(name))
+            // The volume left before the run could start. It would get an empty or stale one.
+            let is_absent = self.view.volume_host(name).is_some()
+                && volumes.is_some_and(|volumes| !volumes.contains(name));
+            *host != prior.host && (is_absent || has_moved(name))
         };
         if data.iter().any(is_stranded) {
             return self.place_run(&prior.replica, run);

@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use super::Planner;
 use super::targets::Target;
 use crate::volumes::handover::{
-    Handover, has_acted_on, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived,
-    outdated,
+    Handover, complete_copy, handover, has_acted_on, is_only_copy_left, is_taken_over,
+    may_be_outdated,
 };
 use crate::volumes::may_mount;
 use crate::volumes::missing::{has_given_up, lacks};
-use crate::volumes::moves::ordered;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
 use crate::volumes::standby::{Group, automatic_successor, groups, successor};
@@ -160,11 +159,10 @@ impl<'a> Planner<'a> {
         if takeover.is_some_and(|takeover| takeover.host == *host) {
             return None;
         }
-        let moves = || ordered(self.revision);
-        match outdated(self.view, volume, host, moves) {
+        match handover(self.view, volume, host) {
             Some(Handover::Done(to)) => Some(to),
             Some(Handover::Pending(_)) => None,
-            None => never_arrived(self.view, volume, host, moves),
+            None => complete_copy(self.view, volume, host),
         }
     }
 
@@ -203,13 +201,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
-    /// can a later one that orders no move, since its author may have missed the takeover, unless the promoted copy has
-    /// been deleted. A move waits for the takeover to complete.
-    pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
+    /// can a later one, since its author may have missed the takeover, unless the promoted copy has been deleted.
+    pub(super) fn may_relocate(&mut self, data: &str, host: &HostId) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
-        let may_leave = is_order && is_taken_over(self.view, data, takeover)
-            || is_only_copy_left(self.view, data, host, takeover);
-        let stays = !may_leave && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
+        let stays = !is_only_copy_left(self.view, data, host, takeover)
+            && !takeover.moved
+            && self.pins.get(data) == Some(&takeover.host);
         if stays || self.revision.sequence <= takeover.sequence {
             return false;
         }

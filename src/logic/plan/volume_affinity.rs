@@ -6,6 +6,7 @@
 //! are assigned to one host that has enough resources for all of them, or to none.
 
 mod bundles;
+mod relocation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::targets::Target;
 use crate::placement::groups::groups;
 use crate::placement::schedule::{self, Load, Part, Refusal, Rejections, Request, place_together};
 use crate::view::HostView;
+use crate::volumes::current_data;
 use crate::volumes::uses::common_host;
-use crate::volumes::{current_data, may_mount};
 use muster_model::{
     Assignment, Availability, DataOrigin, Deployment, Filter, HostId, Liveness, LocalData,
     ReplicaId, Replicas, Revision, ServiceName,
@@ -88,86 +89,6 @@ impl Planner<'_> {
             }
             DataOrigin::InMemory | DataOrigin::Before => None,
         })
-    }
-
-    /// Applies the locations that were determined when the revision was accepted. Existing replicas move to their data.
-    fn follow_data(&mut self) {
-        for (_, deployment) in self.revision.all_deployments() {
-            let host = deployment.placement.data_host.as_ref();
-            if let Some(host) = host.filter(|host| !self.view.state.is_removed(host)) {
-                for data in self.revision.local_data(deployment) {
-                    let from = deployment.placement.data_from.as_ref();
-                    let is_order = from.is_some() && from == self.pins.get(&data.name);
-                    let stays = from.is_none() && self.is_stale_location(&data.name, host);
-                    if !stays && self.may_move(&data.name, host, is_order) {
-                        self.pins.insert(data.name, host.clone());
-                    }
-                }
-            }
-            let places = deployment.placement.replica_data.iter();
-            let places = places.filter(|(_, place)| !self.view.state.is_removed(&place.host));
-            self.pins.extend(places.map(|(name, place)| (name.clone(), place.host.clone())));
-        }
-        self.follow_handovers();
-        for (service, target) in self.targets {
-            let data = match target.deployment.replicas {
-                Replicas::Count(_) if gang_of(&target.deployment).is_none() => self.pins_of(target),
-                Replicas::Count(_) | Replicas::Global => continue,
-            };
-            let is_elsewhere = |assignment: &Assignment| {
-                let own = self.pins_of_replica(assignment.replica.index, target);
-                let mut data = data.iter().chain(&own).peekable();
-                !assignment.is_over()
-                    && data.peek().is_some()
-                    && data.all(|(_, host)| *host != assignment.host)
-            };
-            let strays: Vec<Assignment> = self
-                .of_service(service)
-                .filter(|assignment| is_elsewhere(assignment))
-                .cloned()
-                .collect();
-            for stray in strays {
-                self.move_with_data(stray, target);
-            }
-        }
-    }
-
-    /// Returns true if the revision names a host without the data, and an earlier plan has already corrected that.
-    /// Following the revision again would start services on empty data.
-    fn is_stale_location(&self, data: &str, host: &HostId) -> bool {
-        self.previous.is_some_and(|plan| plan.revision == *self.revision.id())
-            && self.pins.get(data).is_some_and(|pinned| self.view.has_volume(pinned, data))
-            && !self.view.has_volume(host, data)
-    }
-
-    /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere
-    /// for other reasons, such as two plans during a partition, moves no replica.
-    fn move_with_data(&mut self, mut stray: Assignment, target: &Target<'_>) {
-        let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
-        let mut before = before.filter(|assignment| assignment.generation == stray.generation);
-        let placed_by = before.next().map(|assignment| assignment.revision.clone());
-        // After a rollback, the target is from a revision before the move.
-        let current = self.revision.pod(&stray.replica.service);
-        let placement = &current.as_ref().unwrap_or(&target.deployment).placement;
-        let own = self.pins_of_replica(stray.replica.index, target);
-        let own = own.iter().filter_map(|(name, _)| placement.replica_data.get(name));
-        let mut sources = own.map(|location| &location.from).chain([&placement.data_from]);
-        // A move only completes once all replicas have left, so they cannot take turns.
-        let data = self.pins_for(&stray.replica, target);
-        let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host))
-            && data.iter().any(|(name, _)| may_mount(self.view, &stray, name));
-        let placed_by = placed_by.filter(|by| is_ordered || by != target.revision.id());
-        let Some(placed_by) = placed_by else { return };
-        if is_ordered || self.view.is_gone(&stray.host) {
-            self.assignments.remove(&stray.replica);
-            self.waiting.remove(&stray.replica.to_string());
-            self.load.remove(&stray.host, &stray.replica, &target.deployment, &stray.devices);
-        } else if stray.spec_hash == target.spec_hash {
-            // Remembered until the replica has left.
-            stray.revision = placed_by;
-            self.stale.insert(stray.replica.clone());
-            self.assignments.insert(stray.replica.clone(), stray);
-        }
     }
 
     /// Returns true if in-memory data on a host is still useful. Services that share it have to leave a dead or drained

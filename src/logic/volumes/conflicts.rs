@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::handover::awaits_takeover;
-use super::moves::{Move, in_progress, incoming, ordered};
+use super::handover::{awaits_takeover, moved_to};
+use super::moves::{Move, in_progress, incoming, ordered, outdated_host};
 use crate::view::ClusterView;
 use muster_model::{AppName, DataCopies, Deployment, HostId, Liveness, SealedRevision};
 
@@ -78,14 +78,12 @@ pub enum Conflict {
         /// Name of the host with the current copy.
         host: String,
     },
-    /// It moves a volume to a host that would never complete the move.
-    #[error(
-        "host `{host}` has an older version, which cannot move `{volume}` while no service is running"
-    )]
+    /// It moves a volume while hosts have different versions.
+    #[error("`{volume}` cannot move while host `{host}` has an older version")]
     Unsupported {
         /// Docker name of the volume.
         volume: String,
-        /// Name of the new host.
+        /// Name of the host with the older version.
         host: String,
     },
 }
@@ -111,7 +109,7 @@ impl Conflict {
             Self::Relocated { host, .. } => format!(
                 "run the command again; if a move was interrupted, first complete it with host `{host}` as the destination"
             ),
-            Self::Unsupported { .. } => "start the services first, or upgrade that host".to_owned(),
+            Self::Unsupported { .. } => "upgrade all hosts first".to_owned(),
         }
     }
 }
@@ -122,7 +120,6 @@ pub fn with_moves(
     revision: &SealedRevision,
     found: &BTreeMap<HostId, DataCopies>,
 ) -> Vec<Conflict> {
-    let completes = |host| view.hosts.get(host).is_some_and(|host| host.facts.completes_moves);
     let mut moving = in_progress(view);
     // Gossip may not have reported the end yet.
     moving.retain(|one| {
@@ -136,7 +133,9 @@ pub fn with_moves(
     for one in &orders {
         let volume = one.spec.name.clone();
         let source = moving.iter().find(|other| other.spec.name == volume).map(|other| &other.from);
-        let source = source.or_else(|| pins?.get(&volume));
+        let pinned =
+            || pins?.get(&volume).map(|host| moved_to(view, &volume, host).unwrap_or(host));
+        let source = source.or_else(pinned);
         // The first attempt of a request that is repeated may have succeeded.
         let is_repeated =
             |host: &HostId| *host == one.to && awaits_takeover(view, &volume, host).is_none();
@@ -145,9 +144,8 @@ pub fn with_moves(
             conflicts.push(Conflict::Snapshot { volume });
         } else if let Some(host) = source.filter(|host| **host != one.from && !is_repeated(host)) {
             conflicts.push(Conflict::Relocated { volume, host: view.host_name(host) });
-        } else if !super::has_container(revision, &one.services) && !completes(&one.to) {
-            // An older version only completes a move before it starts a container.
-            conflicts.push(Conflict::Unsupported { volume, host: view.host_name(&one.to) });
+        } else if let Some(host) = outdated_host(view) {
+            conflicts.push(Conflict::Unsupported { volume, host: host.to_owned() });
         }
     }
     let mounted = super::mounted(view, revision);
@@ -157,9 +155,8 @@ pub fn with_moves(
             && placements.any(|Deployment { placement, .. }| {
                 placement.data_host.is_some() || placement.replica_data.contains_key(&spec.name)
             });
-        // A move that waits for a host must not block the app. The next revision inherits it.
-        let is_running =
-            completes(to) && [from, to].iter().all(|host| view.liveness(host) == Liveness::Alive);
+        // A move that waits for a host must not block the app. The next revision cancels it.
+        let is_running = [from, to].iter().all(|host| view.liveness(host) == Liveness::Alive);
         let is_affected = match *app == revision.app {
             true => is_running && !is_redirected,
             false => mounted.contains(&spec.name) || revision.data.managed.contains_key(&spec.name),

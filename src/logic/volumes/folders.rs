@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::{is_in_transit, moved_to, new_takeovers};
+use super::moves::records::is_installing;
 use super::{down_apps, last_run, planned_revision, running};
 use crate::state::State;
 use crate::view::ClusterView;
@@ -54,12 +55,17 @@ pub fn work(view: &ClusterView<'_>) -> Work {
         for path in revision.data.folders() {
             managed.insert(path);
             let host = host_of(revision, plan, path);
+            // The plan follows a move a moment later.
+            let host = moved_to(view, path, host).filter(|to| *to == view.me).unwrap_or(host);
             if host != view.me {
                 if view.has_volume(view.me, path) && view.has_volume(host, path) {
                     work.elsewhere.insert(path.clone());
                 }
-                work.reserved
-                    .extend(revision.data.managed[path].spec.standby.map(|_| path.clone()));
+                if revision.data.managed[path].spec.standby.is_some()
+                    && !is_installing(view, path, view.me)
+                {
+                    work.reserved.insert(path.clone());
+                }
             } else if !is_in_transit(view, path) {
                 work.held.entry(path.clone()).or_insert_with(|| plan.app.clone());
             }

@@ -1,15 +1,18 @@
 //! Finds the current copy of a volume that has moved, whatever revisions and plans say.
 //!
-//! Before a host sends the last changes of a volume, it writes the name of the recipient to its disk. From then
-//! on it starts no container on its copy, and plans follow the record. So the two sides of a partition can disagree
-//! about a move without anything being written to the old copy.
+//! The write that commits a move names the recipient. From then on, the old host starts no container on its copy, and
+//! plans follow the record. So the two sides of a partition can disagree about a move without anything being written to
+//! the old copy.
 
 use std::collections::BTreeMap;
-use std::iter::successors;
 
-use super::moves::{Move, destination, incoming, planned};
+use super::moves::records::{self, is_list_stale};
+use super::moves::{destination, incoming};
+pub use crate::legacy::handover::{
+    cancelled, may_hand_over, never_arrived, other_recipient, outdated,
+};
 use crate::view::ClusterView;
-use muster_model::{AppName, HostId, Liveness, Plan, RecordKey, Takeover};
+use muster_model::{AppName, HostId, Liveness, Plan, Takeover};
 
 /// Why a host's copy is stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,11 +25,15 @@ pub enum Handover<'a> {
 
 /// Returns where a volume went from a host. Returns `None` if it never left, or if no later copy exists any more.
 pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<Handover<'a>> {
+    if records::is_installing(view, volume, host) {
+        return view.hosts.get_key_value(host).map(|(host, _)| Handover::Pending(host));
+    }
     let mut found = None;
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
         if view.has_volume(at, &incoming(volume))
+            || records::is_receiving(view, volume, at)
             || awaits_takeover(view, volume, at).is_some()
             || !view.has_volume(at, volume) && is_list_stale(view, at)
         {
@@ -45,13 +52,6 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     next.map(Handover::Pending).or(found)
 }
 
-/// Returns true if our list of a host's volumes predates its last takeover. The new volumes would look deleted, which
-/// would make their old copies valid again.
-fn is_list_stale(view: &ClusterView<'_>, host: &HostId) -> bool {
-    let known = view.state.record(host, &RecordKey::Host).map(|record| record.version);
-    view.state.standbys_of(host).is_some_and(|report| known < report.listed_since)
-}
-
 /// Returns the host with the current copy of a volume whose move away from `host` is complete.
 pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     match handover(view, volume, host)? {
@@ -62,7 +62,11 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
 
 /// Returns the member that got a volume from a host, unless a standby copy is bringing it back. Until a host has
 /// recorded a takeover, the plan says so.
-fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
+pub(crate) fn recipient<'a>(
+    view: &ClusterView<'a>,
+    volume: &str,
+    host: &HostId,
+) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
     let to = lost_to(view, volume, host).or(recorded).filter(|to| view.hosts.contains_key(to))?;
     awaits_takeover(view, volume, host).is_none().then_some(to)
@@ -166,37 +170,22 @@ pub fn has_or_awaits(view: &ClusterView<'_>, volume: &str, host: &HostId) -> boo
         || awaits_takeover(view, volume, host).is_some()
 }
 
-/// Like [`handover`], but returns `None` if one of these moves is bringing the volume back to the host.
-pub fn outdated<'a>(
+/// Returns the host that has the volume if `host` only has a partial copy.
+pub(crate) fn complete_copy<'a>(
     view: &ClusterView<'a>,
     volume: &str,
     host: &HostId,
-    moves: impl FnOnce() -> Vec<Move>,
-) -> Option<Handover<'a>> {
-    let found = handover(view, volume, host)?;
-    let is_copied = view.has_volume(host, &incoming(volume)) || !view.has_volume(host, volume);
-    let is_due = is_copied && moves().iter().any(|one| one.spec.name == volume && one.to == *host);
-    (!is_due).then_some(found)
-}
-
-/// Returns the host that has the volume if `host` only has a partial copy that none of `moves` will complete.
-pub fn never_arrived<'a>(
-    view: &ClusterView<'a>,
-    volume: &str,
-    host: &HostId,
-    moves: impl FnOnce() -> Vec<Move>,
 ) -> Option<&'a HostId> {
-    // The news that a takeover is complete can arrive before the host's new list of volumes.
+    // The news that a takeover or move is complete can arrive before the host's new list of volumes.
     let is_partial = view.has_volume(host, &incoming(volume))
         && !view.has_volume(host, volume)
-        && !is_takeover_target(view, volume, host);
-    let is_stuck =
-        is_partial && !moves().iter().any(|one| one.spec.name == volume && one.to == *host);
-    is_stuck.then(|| view.volume_host(volume)).flatten()
+        && !is_takeover_target(view, volume, host)
+        && !is_list_stale(view, host);
+    is_partial.then(|| view.volume_host(volume)).flatten()
 }
 
 /// Returns true if a volume has failed over to a host, and has not moved since.
-pub(super) fn is_takeover_target(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
+pub(crate) fn is_takeover_target(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
     let mut takeovers = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
     takeovers.any(|takeover| takeover.host == *host && !takeover.moved)
 }
@@ -209,12 +198,22 @@ pub fn is_in_transit(view: &ClusterView<'_>, volume: &str) -> bool {
 }
 
 /// Returns true if a move of a volume to this host is not complete.
-pub(crate) fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
-    let is_partial = view.has_volume(view.me, &incoming(volume));
-    let is_due = |from| !view.has_volume(view.me, volume) && view.has_volume(from, volume);
-    let pinning = view.plans.iter().filter(|(_, plan)| plan.pins.get(volume) == Some(view.me));
-    let moves: Vec<Move> = pinning.flat_map(|(app, _)| planned(view, app)).collect();
-    moves.iter().any(|one| one.spec.name == volume && (is_partial || is_due(&one.from)))
+pub fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
+    records::is_expected(view, volume) || crate::legacy::moves::is_awaited(view, volume)
+}
+
+/// Returns true if the files of an incoming move may be under the name of a volume, without being the current copy.
+pub fn is_half_installed(view: &ClusterView<'_>, volume: &str) -> bool {
+    records::is_installing(view, volume, view.me)
+}
+
+/// Returns true if a host has committed the move of a volume, and its recipient has it or is alive to install it.
+pub(crate) fn has_left(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
+    let mut moves = records::outgoing(view).filter(|(_, set)| set.from == *host && set.has(volume));
+    moved_to(view, volume, host).is_some()
+        || moves.any(|(source, set)| {
+            records::awaits_install(view, source, set) && view.liveness(&set.to) != Liveness::Dead
+        })
 }
 
 /// Returns true if a host may have lost any volume to another one, or is receiving one.
@@ -229,48 +228,10 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         })
 }
 
-/// Returns the host that has or gets this host's volume, unless that is `to` and the move is not complete. The copy
-/// here must then not be handed over again.
-pub fn other_recipient<'a>(
-    view: &ClusterView<'a>,
-    volume: &str,
-    to: &HostId,
-) -> Option<&'a HostId> {
-    match handover(view, volume, view.me)? {
-        Handover::Pending(host) if host == to => None,
-        Handover::Pending(host) | Handover::Done(host) => Some(host),
-    }
-}
-
-/// Returns true if a volume may be handed over to a host: a plan has it there, and that host reports its partial copy,
-/// without which the handover would be forgotten.
-pub fn may_hand_over(view: &ClusterView<'_>, volume: &str, to: &HostId) -> bool {
-    let is_older = view.hosts.get(to).is_some_and(|host| !host.facts.completes_moves);
-    let is_planned = view.plans.values().any(|plan| plan.pins.get(volume) == Some(to));
-    is_older || is_planned && view.has_volume(to, &incoming(volume))
-}
-
 /// Returns the handovers of this host that still apply.
 pub fn valid(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
     let own = view.state.standbys_of(view.me).map(|report| report.handed_over.clone());
     let mut own = own.unwrap_or_default();
     own.retain(|volume, _| handover(view, volume, view.me).is_some());
     own
-}
-
-/// Returns the volumes that another host has handed over to this one, although their move was cancelled. That host
-/// waits until the incomplete copy here is gone.
-pub fn cancelled(view: &ClusterView<'_>) -> Vec<String> {
-    let waiting = view.state.standbys().filter(|(host, _)| view.liveness(host) == Liveness::Alive);
-    let waiting = waiting
-        .flat_map(|(host, report)| report.handed_over.keys().map(move |volume| (host, volume)));
-    let waiting = waiting.filter(|(host, volume)| {
-        // If the volume was here before, only the host that had it last can be sending it back.
-        let chain = successors(recipient(view, volume, view.me), |at| recipient(view, volume, at));
-        let chain = chain.take(view.hosts.len()).take_while(|at| *at != view.me);
-        chain.filter(|at| view.has_volume(at, volume)).last().is_none_or(|last| last == *host)
-            && recipient(view, volume, host) == Some(view.me)
-            && view.has_volume(view.me, &incoming(volume))
-    });
-    waiting.map(|(_, volume)| volume.clone()).filter(|volume| !is_arriving(view, volume)).collect()
 }

@@ -1,16 +1,31 @@
-//! Volume moves: which revisions request one, which are in progress, and when they can complete.
+//! Moves of volumes and folders between hosts.
 //!
-//! A revision requests a move but does not define the location, so copying or restoring it never repeats the move.
+//! A revision only carries the order. The source turns that into an operation of the ownership protocol
+//! ([`muster_data`]), and commits it with one write once the target has all of the data. Plans follow the resulting
+//! [handover](super::handover), so until then the data and its services belong to the source.
+//!
+//! This file reads and writes orders. `progress` says how far moves have come, by the `records` of their hosts.
+//! `protocol` advances this host's ledger, with the rules in `source` and `target`.
+
+mod progress;
+pub(crate) mod protocol;
+pub(crate) mod records;
+mod source;
+mod target;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
-use super::handover::{is_takeover_target, moved_to};
+pub use self::progress::{
+    cancelled, in_progress, is_changing_hosts, is_installing, is_sealed, is_settling, unfinished,
+};
+pub(crate) use self::progress::{is_accepted, ordering_revision};
+pub use self::protocol::{RequestId, Step, Task};
+pub use crate::legacy::moves::{arrivals, planned};
 use crate::placement::locate::{own_data_of, sharing};
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Deployment, HostId, Intent, Liveness, Placement, Reach, ReplicaData, ReplicaId,
-    Revision, SealedRevision, ServiceName, VolumeSpec,
+    AppName, Deployment, HostId, Placement, Reach, ReplicaData, Revision, SealedRevision,
+    ServiceName, SetMove, VolumeSpec,
 };
 
 /// Start of the command of a revision that moves a volume. The volume and the host follow.
@@ -71,6 +86,30 @@ pub fn order(
     }
 }
 
+/// Returns the name of a host whose version is too old for moves.
+pub fn outdated_host<'a>(view: &ClusterView<'a>) -> Option<&'a str> {
+    let mut hosts = view.hosts.values();
+    hosts.find(|host| !host.facts.commits_moves).map(|host| host.facts.name.as_str())
+}
+
+/// Returns the images of the services that move with a set, if a live host has them.
+pub fn images_of(view: &ClusterView<'_>, set: &SetMove) -> BTreeSet<String> {
+    let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
+    let revisions = set.revisions.iter().filter_map(|(app, id)| view.state.revision(app, id));
+    let users = revisions.flat_map(|revision| {
+        let groups =
+            set.names().filter_map(|name| sharing(revision, name)).map(|group| group.services);
+        let own = set
+            .members
+            .values()
+            .filter(|_| revision.app == set.app)
+            .map(|member| member.services.clone());
+        groups.chain(own).flatten().filter_map(|service| revision.deployments.get(&service))
+    });
+    let images = users.map(|deployment| deployment.container.exact_image(platform));
+    images.filter(|image| !view.image_sources(image).is_empty()).collect()
+}
+
 /// Returns the moves that a revision orders, whether or not they are complete.
 pub fn ordered(revision: &SealedRevision) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
@@ -117,126 +156,10 @@ fn movable(revision: &Revision, name: String) -> Option<(String, VolumeSpec)> {
     is_plain.then(|| (key.clone(), VolumeSpec { name, ..spec.clone() }))
 }
 
-/// Returns the moves that the plan of an app implements. A later takeover cancels one.
-pub fn planned(view: &ClusterView<'_>, app: &AppName) -> Vec<Move> {
-    let Some(plan) = view.plans.get(app).filter(|plan| plan.intent == Intent::Run) else {
-        return Vec::new();
-    };
-    let mut moves = view.state.revision(app, &plan.revision).map(ordered).unwrap_or_default();
-    moves.retain(|one| plan.pins.get(&one.spec.name) == Some(&one.to));
-    for Move { spec, from, to, .. } in &mut moves {
-        // An earlier move may have completed just as this one was ordered.
-        if let Some(current) = moved_to(view, &spec.name, from).filter(|current| *current != to) {
-            from.clone_from(current);
-        }
-    }
-    moves
-}
-
-/// Returns the planned moves of all apps whose new host does not have all of the volume yet.
-pub fn in_progress(view: &ClusterView<'_>) -> Vec<Move> {
-    let received = |host: &HostId| {
-        let volumes = view.hosts.get(host).into_iter().flat_map(|host| &host.facts.volumes);
-        volumes.filter_map(|name| destination(name))
-    };
-    let names: BTreeSet<&str> = view.hosts.keys().flat_map(|host| received(host)).collect();
-    // Most apps have no such volume, and their revisions are packed.
-    let plans = view.plans.iter().filter(|(_, plan)| {
-        let mut pins = plan.pins.iter();
-        pins.any(|(name, host)| names.contains(name.as_str()) || !view.has_volume(host, name))
-    });
-    let moves = plans.flat_map(|(app, _)| planned(view, app));
-    moves.filter(|one| one.is_incomplete(view)).collect()
-}
-
-/// Returns true if some of the volumes that a revision moves have arrived, and others are still on their old host.
-pub(crate) fn is_partially_complete(view: &ClusterView<'_>, revision: &SealedRevision) -> bool {
-    let (arrived, left): (Vec<_>, Vec<_>) = ordered(revision)
-        .into_iter()
-        .partition(|one| moved_to(view, &one.spec.name, &one.from) == Some(&one.to));
-    let is_on_source = |Move { spec, from, .. }: &Move| {
-        view.has_volume(from, &spec.name) && moved_to(view, &spec.name, from).is_none()
-    };
-    !arrived.is_empty() && left.iter().any(is_on_source)
-}
-
-/// Returns the moves to this host that can end now, with the address of the old host unless it was removed.
-pub fn arrivals(view: &ClusterView<'_>) -> Vec<(Move, Option<SocketAddr>)> {
-    let incoming = in_progress(view).into_iter().filter(|one| one.to == *view.me);
-    let ready = incoming.filter_map(|one| {
-        if view.state.is_removed(&one.from) {
-            return Some((one, None));
-        }
-        let address = view.hosts.get(&one.from)?.facts.address;
-        let all = arriving_with(view, &one.spec.name, &one.from);
-        all.iter().all(|one| one.is_released(view)).then_some((one, Some(address)))
-    });
-    ready.collect()
-}
-
-/// Returns the unfinished move of a volume to this host, and those of the data that has to stay with it. All of them need
-/// their final sync before any is installed: if the source died in between, no host would have the whole set.
-pub fn arriving_with(view: &ClusterView<'_>, volume: &str, from: &HostId) -> Vec<Move> {
-    let mut all = in_progress(view);
-    all.retain(|one| one.to == *view.me && one.from == *from);
-    let own = all.iter().find(|one| one.spec.name == volume);
-    let revision = own.and_then(|own| super::planned_revision(view, &own.app));
-    let Some(revision) = revision else { return Vec::new() };
-    let shared = sharing(revision, volume).map(|group| group.data);
-    let data = shared.or_else(|| Some(own_data_of(revision, volume)?.data)).unwrap_or_default();
-    all.retain(|one| one.spec.name == volume || data.iter().any(|it| it.name == one.spec.name));
-    all
-}
-
 impl Move {
-    /// Returns the command that cancels it. A part that has already arrived has to move back.
+    /// Returns the command that cancels it.
     pub fn cancel_command(&self, view: &ClusterView<'_>) -> String {
-        let arrived = planned(view, &self.app).into_iter().find(|one| {
-            !one.services.is_disjoint(&self.services)
-                && one.replica == self.replica
-                && moved_to(view, &one.spec.name, &self.from) == Some(&self.to)
-        });
-        let what =
-            arrived.map_or(self.spec.name.clone(), |one| format!("--replace {}", one.spec.name));
-        format!("muster volume mv {what} {}", view.host_name(&self.from))
-    }
-
-    /// Returns true if the destination only has a partial copy, or has lost even that, for example to `volume prune`.
-    fn is_incomplete(&self, view: &ClusterView<'_>) -> bool {
-        let name = &self.spec.name;
-        view.has_volume(&self.to, &incoming(name))
-            || !view.has_volume(&self.to, name)
-                && view.has_volume(&self.from, name)
-                && !is_takeover_target(view, name, &self.to)
-    }
-
-    /// Returns true if the old host has no container left that could write to the volume, and will get none.
-    pub fn is_released(&self, view: &ClusterView<'_>) -> bool {
-        let Some(plan) = view.plans.get(&self.app) else { return false };
-        let uses = |replica: &ReplicaId| {
-            let service = plan.run(replica).map_or(&replica.service, |run| &run.of);
-            replica.app == self.app
-                && self.services.contains(service)
-                && self.replica.is_none_or(|index| index == replica.index)
-        };
-        // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the
-        // volume.
-        let assignments = plan
-            .assignments
-            .iter()
-            .chain(&plan.away)
-            .filter(|assignment| assignment.host == self.from);
-        let (active, others): (Vec<_>, Vec<_>) = assignments.partition(|assignment| {
-            !assignment.is_over() && super::may_mount(view, assignment, &self.spec.name)
-        });
-        let mut reported = view.statuses_of(&self.from).filter(|status| {
-            !others.iter().any(|assignment| {
-                assignment.replica == status.replica && assignment.generation == status.generation
-            })
-        });
-        view.liveness(&self.from) == Liveness::Alive
-            && !active.iter().any(|assignment| uses(&assignment.replica))
-            && !reported.any(|status| uses(&status.replica))
+        format!("muster volume mv {} {}", self.spec.name, view.host_name(&self.from))
     }
 }
 

@@ -178,7 +178,7 @@ impl Survey {
     /// Returns true if the current revision of an app agrees with this survey.
     pub fn is_applied(&self, view: &ClusterView<'_>, app: &AppName) -> bool {
         view.state.winner(app).is_none_or(|winner| {
-            // A follower's completed move would run again after the leader's next one.
+            // A released version would repeat a follower's completed move after the leader's next one.
             let follows = winner.data.managed.values().any(|data| data.leader.is_some());
             self.annotated(winner) == **winner && (!follows || moves::ordered(winner).is_empty())
         })

@@ -11,6 +11,7 @@ use std::time::Duration;
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
 use super::backups::skip_reason;
+use super::handover::has_left;
 pub use crate::deprecated::standby::*;
 use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
@@ -138,24 +139,14 @@ impl Group {
         view.state.standbys_of(host)?.stalled.get(&self.copy_name())
     }
 
-    /// Returns the host that the volumes are to be taken over from: the one in the plan, or the source of a move that
-    /// has died before any of them arrived. The destination has to be alive to say so.
+    /// Returns the host that the volumes are to be taken over from: the one in the plan, unless they have moved on.
     pub fn source(
         &self,
         view: &ClusterView<'_>,
         pins: &BTreeMap<String, HostId>,
     ) -> Option<HostId> {
         let pinned = self.host(pins)?;
-        let is_due = view.liveness(pinned) == Liveness::Alive
-            && !self.volumes.keys().any(|name| view.has_volume(pinned, name));
-        let moves = if is_due { super::moves::in_progress(view) } else { Vec::new() };
-        let interrupted = moves.into_iter().find(|one| {
-            self.volumes.contains_key(&one.spec.name)
-                && one.to == *pinned
-                && view.liveness(&one.from) == Liveness::Dead
-                && !view.state.is_removed(&one.from)
-        });
-        Some(interrupted.map_or_else(|| pinned.clone(), |one| one.from))
+        (!self.volumes.keys().any(|name| has_left(view, name, pinned))).then(|| pinned.clone())
     }
 
     /// Returns true if the volumes can continue from a copy. It may date from when they were copied with more data,

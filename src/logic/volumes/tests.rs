@@ -8,8 +8,7 @@ use super::removal::{Removal, spared};
 use crate::placement::locate::{LocateInput, locate};
 use crate::testing::{Cluster, app, deployment, host, host_number, revision, volume};
 use muster_model::{
-    DataCopy, Held, Hold, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision,
-    WallSeconds,
+    DataCopy, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision, WallSeconds,
 };
 
 const DATA: &str = "shop_data";
@@ -34,6 +33,15 @@ fn placed(sequence: u64, from: Option<usize>, to: usize) -> Revision {
         all.origin.command = format!("{}{DATA} h{to}", moves::COMMAND_PREFIX);
     }
     all
+}
+
+/// Returns a cluster whose plan has an order to move the data from the first host to the second.
+fn ordered(n_hosts: usize) -> Cluster {
+    let mut cluster = Cluster::running(n_hosts, placed(1, None, 1));
+    cluster.add_volume(1, DATA);
+    cluster.submit(placed(2, Some(1), 2));
+    cluster.settle();
+    cluster
 }
 
 /// Returns a revision of the app `blog`, which mounts the volume of `shop`.
@@ -146,23 +154,31 @@ fn only_a_move_keeps_the_location_in_its_revision() {
 }
 
 #[test]
-fn stopped_service_releases_its_volume_once_the_container_is_gone() {
-    let mut cluster = Cluster::running(2, placed(1, None, 2));
-    let mut moved = placed(2, Some(2), 1);
-    let db = moved.deployments.get_mut(&"db".into()).unwrap();
-    db.held = Some(Hold { state: Held::Stopped, timeout: None });
-    cluster.submit(moved.clone());
-    cluster.plan();
-    assert_eq!(cluster.look(moves::in_progress), [], "nothing has arrived");
-    cluster.change(1, |facts| facts.volumes = names(&["shop_data.incoming"]));
-    let found = cluster.look(moves::in_progress);
-    let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert!(!super::has_container(&moved, &one.services));
-    assert!(!cluster.look(|view| one.is_released(view)));
-    cluster.settle();
-    assert!(cluster.look(|view| one.is_released(view)));
-    cluster.kill(2);
-    assert!(!cluster.look(|view| one.is_released(view)));
+fn order_changes_no_location_until_the_source_hands_the_data_over() {
+    let mut cluster = ordered(3);
+    assert_eq!(cluster.settle().assignments[0].host, host(1));
+    assert_eq!(cluster.look(moves::in_progress).len(), 1);
+
+    cluster.hand_over(DATA, 1, 2);
+    assert_eq!(cluster.look(moves::in_progress), []);
+    assert!(cluster.look(|view| moves::is_settling(view, &app())));
+    assert_eq!(cluster.settle().assignments[0].host, host(2));
+    assert!(!cluster.look(|view| moves::is_settling(view, &app())));
+}
+
+#[test]
+fn plan_of_a_released_version_returns_to_the_source_of_an_unfinished_move() {
+    let mut cluster = ordered(2);
+    let mut plan = cluster.settle();
+    plan.pins.insert(DATA.to_owned(), host(2));
+    plan.assignments[0].host = host(2);
+    plan.number += 1;
+    cluster.planned_by(1, plan);
+    cluster.add_volume(2, "shop_data.incoming");
+
+    let plan = cluster.settle();
+    assert_eq!((&plan.pins[DATA], &plan.assignments[0].host), (&host(1), &host(1)));
+    assert_eq!(cluster.look(moves::in_progress).len(), 1, "the order still applies");
 }
 
 #[test]
@@ -184,19 +200,17 @@ fn app_follows_a_shared_volume_that_another_app_has_moved() {
     let plan = cluster.deploy(placed(1, None, 1));
     cluster.planned_for("blog", plan, |_| {});
     assert_eq!(hosts_of(&cluster), [host(1)]);
-    let handed_over = [(DATA.to_owned(), host(2))].into();
-    cluster.report_standbys(1, &HostStandbys { handed_over, ..HostStandbys::default() });
-    cluster.change(2, |facts| facts.volumes = names(&[DATA]));
+    cluster.hand_over(DATA, 1, 2);
     assert_eq!(hosts_of(&cluster), [host(2)]);
 }
 
 #[test]
-fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
-    let cluster = Cluster::running(2, placed(1, Some(1), 2));
+fn later_revision_does_not_inherit_an_order() {
+    let cluster = ordered(2);
     let copies = BTreeMap::from([(DATA.to_owned(), DataCopy::default())]);
-    let found = BTreeMap::from([(host(1), BTreeMap::new()), (host(2), copies)]);
-    for keys in [&["data", "logs"][..], &["renamed"]] {
-        let revision = shop(2, keys).into();
+    let found = BTreeMap::from([(host(1), copies), (host(2), BTreeMap::new())]);
+    for keys in [&["data"][..], &["data", "logs"], &["renamed"]] {
+        let revision = shop(3, keys).into();
         let arriving = cluster.look(|view| {
             let input =
                 LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
@@ -208,20 +222,20 @@ fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
 
 #[test]
 fn move_in_progress_allows_only_cancellation() {
-    let mut cluster = Cluster::running(3, placed(1, Some(1), 2));
+    let mut cluster = ordered(3);
     let refused = |cluster: &Cluster, revision: Revision| {
         let found = cluster
             .look(|view| super::conflicts::with_moves(view, &revision.into(), &BTreeMap::new()));
         found.first().map(ToString::to_string).unwrap_or_default()
     };
-    assert!(refused(&cluster, placed(2, Some(1), 3)).contains("is now on host"));
-    assert_eq!(refused(&cluster, shop(2, &["data"])), "");
-    cluster.change(2, |facts| facts.volumes = names(&["shop_data.incoming"]));
+    assert!(refused(&cluster, placed(3, Some(2), 3)).contains("is now on host"));
     for change in [shop(2, &["data"]), blog(1)] {
         assert!(refused(&cluster, change).contains("`shop_data` is moving"));
     }
     assert_eq!(refused(&cluster, placed(2, None, 1)), "", "back");
     assert_eq!(refused(&cluster, placed(2, Some(1), 3)), "", "to a third host");
+    cluster.change(3, |facts| facts.commits_moves = false);
+    assert!(refused(&cluster, placed(3, Some(1), 2)).contains("has an older version"));
     cluster.kill(2);
     assert_eq!(refused(&cluster, shop(2, &["data"])), "");
 }

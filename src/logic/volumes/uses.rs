@@ -137,16 +137,16 @@ fn current_host<'a>(
     match moving.iter().find(|one| one.spec.name == name) {
         // Until the move ends, the previous host has the only complete copy.
         Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
-        None => pinned.filter(has).or_else(|| moved_to(view, name, view.me)),
+        None => {
+            let current = pinned.map(|host| moved_to(view, name, host).unwrap_or(host));
+            current.filter(has).or_else(|| moved_to(view, name, view.me))
+        }
     }
 }
 
 /// Returns the volumes of an app whose current copy is on a host.
 pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSet<String> {
     let pinned = plan.pins.iter().filter(|(_, pinned)| *pinned == host);
-    // The plan already has these on their new host.
-    let leaving = moves::in_progress(view).into_iter();
-    let leaving = leaving.filter(|one| one.app == plan.app && one.from == *host);
     // An external volume or a folder has no pin while it is where `up` was run.
     let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
     let external = last.into_iter().flat_map(|last| {
@@ -156,7 +156,7 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     });
     let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
     let pinned = pinned.map(|(name, _)| name.clone());
-    pinned.chain(leaving.map(|one| one.spec.name)).chain(external).collect()
+    pinned.chain(external).collect()
 }
 
 /// Returns true if the services that use some data cannot start over without a host until `up` has chosen another one.

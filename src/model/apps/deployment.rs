@@ -280,8 +280,7 @@ pub struct Placement {
     /// The host with its volumes and paths, unless the plan or [`Origin::host`](crate::Origin::host) determines it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_host: Option<HostId>,
-    /// The host from which its volumes move to `data_host`. That host copies the missing ones before it creates a
-    /// container.
+    /// Orders its volumes to move from this host to `data_host`. They stay here until the move commits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_from: Option<HostId>,
     /// Volumes and paths of single replicas, with their hosts, unless the plan determines them.

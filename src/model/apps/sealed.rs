@@ -37,6 +37,7 @@ pub(crate) struct Sealed {
     /// Whether each network is internal.
     networks: Vec<(NetworkName, bool)>,
     manages_data: bool,
+    orders_move: bool,
     /// Whether this version would write the same JSON.
     round_trips: bool,
     /// The JSON, if this version would write something different, or if `content` is omitted.
@@ -116,6 +117,11 @@ impl SealedRevision {
         size: usize,
     ) -> Self {
         let Revision { sequence, deployments, networks, .. } = &content.revision;
+        let orders_move = content.revision.all_deployments().any(|(_, deployment)| {
+            let placement = &deployment.placement;
+            placement.data_from.is_some()
+                || placement.replica_data.values().any(|it| it.from.is_some())
+        });
         let drains = deployments.iter();
         let drains = drains.filter_map(|(name, d)| Some((name.clone(), d.update.drain_ms?)));
         let networks = networks.iter().map(|(name, network)| (name.clone(), network.internal));
@@ -126,6 +132,7 @@ impl SealedRevision {
             drains: drains.collect(),
             networks: networks.collect(),
             manages_data: !content.revision.data.managed.is_empty(),
+            orders_move,
             round_trips: text.is_none(),
             text: text.map(Text::Plain),
             size,
@@ -161,6 +168,7 @@ impl SealedRevision {
             drains: self.0.drains.clone(),
             networks: self.0.networks.clone(),
             manages_data: self.0.manages_data,
+            orders_move: self.0.orders_move,
             round_trips: self.0.round_trips,
             text: Some(text),
             size: self.0.size,
@@ -176,6 +184,11 @@ impl SealedRevision {
     /// Returns true if [`Revision::data`] lists managed data. Does not unpack the revision.
     pub fn manages_data(&self) -> bool {
         self.0.manages_data
+    }
+
+    /// Returns true if it orders a move of data. Does not unpack the revision.
+    pub fn orders_move(&self) -> bool {
+        self.0.orders_move
     }
 
     /// Returns the deployments with connection draining, and its time in milliseconds.

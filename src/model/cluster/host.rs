@@ -120,6 +120,9 @@ pub struct HostFacts {
     /// Whether it copies all data of an app on one host together, and knows [anchors](crate::AppData::anchors).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub merges_data: bool,
+    /// Whether it moves data by the protocol in [`HostMoves`](crate::HostMoves).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub commits_moves: bool,
     /// Whether it supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
@@ -254,6 +257,7 @@ impl HostFacts {
             updates_images: true,
             manages_folders: true,
             merges_data: true,
+            commits_moves: true,
             takes_snapshots: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),

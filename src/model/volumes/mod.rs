@@ -7,5 +7,7 @@ pub(crate) mod folder_volumes;
 pub(crate) mod local_data;
 pub(crate) mod local_volume;
 pub(crate) mod managed;
+pub(crate) mod moves;
 pub(crate) mod snapshots;
 pub(crate) mod standby;
+pub(crate) mod standby_rules;

@@ -4,38 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, HostId, ReplicaId, SnapshotReport, Version, WallSeconds};
-
-/// How other hosts keep copies of a volume (`x-standby`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StandbyRules {
-    /// Number of copies, each on another host.
-    pub copies: u32,
-    /// Seconds between updates of a copy.
-    pub every: u64,
-    /// Whether a copy takes over by itself when the volume's host has failed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub auto: bool,
-}
-
-impl Default for StandbyRules {
-    fn default() -> Self {
-        Self { copies: 1, every: 300, auto: false }
-    }
-}
-
-impl StandbyRules {
-    /// Returns the seconds by which an update may be late: five intervals, but long enough for a retry, and no more than
-    /// ten minutes.
-    pub fn tolerance(self) -> u64 {
-        self.every.saturating_mul(5).clamp(60, 600)
-    }
-
-    /// Returns the age in seconds above which a copy is overdue.
-    pub fn age_max(self) -> u64 {
-        self.every.saturating_add(self.tolerance())
-    }
-}
+use crate::{AppName, HostId, HostMoves, ReplicaId, SnapshotReport, Version, WallSeconds};
 
 /// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -85,9 +54,13 @@ pub struct HostStandbys {
     /// Its copies whose updates keep failing, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled: BTreeMap<String, String>,
-    /// The version of its host record at its last takeover. Earlier versions do not list the volumes that it got.
+    /// The version of its host record at its last takeover or incoming move. Earlier versions do not list the
+    /// volumes that it got.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listed_since: Option<Version>,
+    /// This host's moves. Stored alongside [`Self::handed_over`] so that a move commits atomically.
+    #[serde(default, skip_serializing_if = "HostMoves::is_unused")]
+    pub moves: HostMoves,
 }
 
 /// A host's announcement that it may take over from its peer through a witness.

@@ -130,7 +130,7 @@ pub fn next_revision(
     let hands_over = options.command == HANDOVER_COMMAND
         && state.plan(&requested.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
     let restores = matches!(options.snapshot, Some(SnapshotOrder::Restore(_)));
-    // A takeover has undone the same move, and only a later revision can repeat it.
+    // Retrying a move that was cancelled, or reverted by a takeover, requires a new revision.
     let is_undone = |one: &Move| {
         state.plan(&one.app).is_some_and(|plan| plan.pins.get(&one.spec.name) != Some(&one.to))
     };

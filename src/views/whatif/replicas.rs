@@ -6,7 +6,6 @@ use super::outage::{Outage, minor, severe};
 use muster_api::{Impact, ImpactKind};
 use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
-use muster_logic::volumes::moves::{self, Move};
 use muster_logic::volumes::shares::{takeover_delay, writer_of};
 use muster_logic::volumes::standby::{
     MEMBERS_MAX, MEMBERS_MIN, automatic_successor, groups, writes,
@@ -26,31 +25,11 @@ pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
             && !is_stopped
             && plan.run(&one.replica).is_none_or(|run| !run.state.is_over())
     });
-    let moving = moves::in_progress(outage.view);
-    let impact = |one: &Assignment| {
-        blocked_by_move(outage, &moving, one).or_else(|| match one.host == *outage.host {
-            true => Some(impact(outage, &one.replica)),
-            false => fenced(outage, one),
-        })
+    let impact = |one: &Assignment| match one.host == *outage.host {
+        true => Some(impact(outage, &one.replica)),
+        false => fenced(outage, one),
     };
     running.filter_map(|one| Some((one.replica.clone(), impact(one)?))).collect()
-}
-
-/// Returns the impact on a replica whose data is moving from or to the host. No standby copy takes over meanwhile.
-fn blocked_by_move(outage: &Outage<'_>, moving: &[Move], one: &Assignment) -> Option<Impact> {
-    let deployment = outage.revision.deployment(&one.replica.service)?;
-    let data = outage.revision.local_data(deployment);
-    let mut affected =
-        moving.iter().filter(|other| [&other.from, &other.to].contains(&outage.host));
-    let name =
-        &affected.find(|other| data.iter().any(|data| data.name == other.spec.name))?.spec.name;
-    let remedy = "wait until the move is complete; `muster doctor` shows how to cancel it";
-    Some(severe(
-        ImpactKind::Wait,
-        &one.replica,
-        format!("`{name}` is moving, which needs both hosts"),
-        remedy,
-    ))
 }
 
 /// Returns the impact on a writer on a surviving host, which stops it if it loses the majority or its lease.

@@ -55,16 +55,16 @@ fn upgrade_from_3e3677f_and_back_keeps_serving() {
 }
 
 #[test]
-fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
-    move_between_versions(released("1daf47a"));
+fn upgrade_from_1daf47a_refuses_moves_until_it_is_complete() {
+    move_during_an_upgrade(released("1daf47a"));
 }
 
 #[test]
-fn upgrade_from_3e3677f_moves_a_volume_between_versions() {
-    move_between_versions(released("3e3677f"));
+fn upgrade_from_3e3677f_refuses_moves_until_it_is_complete() {
+    move_during_an_upgrade(released("3e3677f"));
 }
 
-fn move_between_versions(old: String) {
+fn move_during_an_upgrade(old: String) {
     let cluster = Cluster::bare(2);
     let folder = cluster.compose("shop", &format!("services:\n{STORE}"));
     let muster = |host: &str, arguments: &[&str]| {
@@ -79,7 +79,16 @@ fn move_between_versions(old: String) {
     cluster.load_everywhere(&["busybox:1"]);
     muster("h1", &["up"]);
 
-    // Each version orders a move in each direction.
+    let first = cluster.host_of("store");
+    let other = if first == "h1" { "h2" } else { "h1" };
+    let refused = cluster.exec_in("h2", &folder, &[MUSTER, "volume", "mv", "shop_data", other]);
+    refused.assert_exit(1, "cannot move while host `h1` has an older version");
+    assert_eq!(cluster.host_of("store"), first);
+    cluster.control(&["stop", "h1", "agent", "TERM"]);
+    cluster.start_agent("h1");
+    cluster.await_alive("h1", 2);
+
+    // The command line of each version orders a move in each direction.
     let mut written = Vec::new();
     for (n, via) in ["h1", "h1", "h2", "h2"].into_iter().enumerate() {
         let to = if cluster.host_of("store") == "h1" { "h2" } else { "h1" };

@@ -7,7 +7,6 @@ use crate::support::{
     Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, repository_file, wait_for,
 };
 use crate::volumes::moves::DATABASE;
-use crate::volumes::moves::interrupt_install;
 use crate::volumes::snapshots::{RESTIC, weaken_key};
 
 /// Every kind of local data.
@@ -510,33 +509,41 @@ fn app_with_only_a_folder_moves_and_returns() {
 }
 
 #[test]
-fn move_that_a_follower_has_resumed_does_not_block_the_next_one() {
+fn move_of_shared_data_is_cancelled_by_moving_it_back_or_by_down() {
     let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \
                 volumes: ['data:/data', '/srv/photos:/photos']}}\nvolumes: {data: }\n";
     let prepare = "mkdir photos && echo photo >photos/log";
     let cluster = setup(&["busybox:1"], prepare, &[("blog", text), ("shop", text)]);
     let run = |line: &str| sh(&cluster, "h1", line);
-    let has_arrived =
-        |name: &str| cluster.docker("h2", &["volume", "ls", "-q"]).lines().any(|one| one == name);
-    run("MUSTER volume protect -y --include /srv/photos").success();
+    run("MUSTER volume protect -y --off --include /srv/photos").success();
     // A volume cannot leave its host while a container uses it.
     run("docker run -d --name reader -v shop_data:/data busybox:1 sleep 1d").success();
-    run("MUSTER volume mv --timeout 1s shop_data h2");
-    interrupt_install(&cluster, ["h1", "h2"], ["blog_data", "shop_data"]);
+    let n_running = |host: &str| cluster.docker(host, &["ps"]).matches("-db-1").count();
+    let begin_move = || {
+        wait_for("the move is ordered", LONG_TIMEOUT, || {
+            run("MUSTER volume mv --timeout 1s shop_data h2").stderr.contains("still pending")
+        });
+        wait_for("both apps have stopped", LONG_TIMEOUT, || n_running("h1") == 0);
+    };
+    begin_move();
+    run("MUSTER volume mv shop_data h1").assert_exit(0, "cancelling the move");
+    wait_for("both apps run again", LONG_TIMEOUT, || n_running("h1") == 2);
+
+    begin_move();
     let has_order =
         |app: &&str| run(&format!("MUSTER history {app}")).success().contains("volume mv");
     let leader =
         ["blog", "shop"].into_iter().find(has_order).expect("one app has ordered the move");
     run(&format!("MUSTER down -p {leader}")).success();
-    wait_for("the move is resumed", LONG_TIMEOUT, || {
-        run(&format!("cd {leader} && MUSTER up --detach")).code == 0
-    });
-    run("docker rm -f reader").success();
-    wait_for("the rest has arrived", LONG_TIMEOUT, || has_arrived("shop_data"));
-    // It is refused until both apps have settled.
-    wait_for("the data has moved back", LONG_TIMEOUT, || {
-        run("MUSTER volume mv --replace --timeout 60s shop_data h1").code == 0
-    });
+    wait_for("the other app runs again", LONG_TIMEOUT, || n_running("h1") == 1);
+    run(&format!("docker rm -f reader && cd {leader} && MUSTER up")).success();
+    assert_eq!(n_running("h2"), 0);
+    for host in ["h2", "h1"] {
+        // It is refused until both apps have settled.
+        wait_for("the data has moved", LONG_TIMEOUT, || {
+            run(&format!("MUSTER volume mv --replace --timeout 60s shop_data {host}")).code == 0
+        });
+    }
     for app in ["blog", "shop"] {
         assert_eq!(run(&format!("MUSTER exec -p {app} -T db cat /photos/log")).success(), "photo");
     }

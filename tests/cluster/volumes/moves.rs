@@ -1,8 +1,8 @@
 //! Moves volumes to another host while a client writes to the database in them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
+use crate::support::{Cluster, CommandOutput, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 /// The health check uses TCP, because the temporary server that initializes the database only listens on the socket.
 pub(crate) const DATABASE: &str = "services:
@@ -96,83 +96,97 @@ fn database_move_keeps_all_acknowledged_writes() {
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
 }
 
-/// Kills the target's agent after it has installed `arrived`, but before it has installed `blocked`. The container
-/// `reader` on the source has to be using `blocked`, and holds up the move again afterwards.
-pub(crate) fn interrupt_install(
-    cluster: &Cluster,
-    [from, to]: [&str; 2],
-    [arrived, blocked]: [&str; 2],
-) {
-    let (volumes, root) = ("/var/lib/docker/volumes", Path::new("/"));
-    let copy = format!("{volumes}/{blocked}.incoming/_data");
-    // A mount point cannot be renamed.
-    cluster.exec(to, &["mount", "--bind", &copy, &copy]).success();
-    assert_ne!(cluster.exec(to, &["docker", "volume", "inspect", arrived]).code, 0);
-    cluster.docker(from, &["kill", "reader"]);
-    wait_for("the second install has begun", LONG_TIMEOUT, || {
-        cluster.exec(to, &["docker", "volume", "inspect", arrived, blocked]).code == 0
-    });
-    cluster.control(&["stop", to, "agent", "KILL"]);
-    cluster.docker(from, &["start", "reader"]);
-    cluster.shell(to, root, &format!("umount {copy} && docker volume rm {blocked}")).success();
-    cluster.start_agent(to);
-    for host in [from, to] {
-        cluster.await_alive(host, 2);
+/// An app whose service has two volumes.
+struct Shop<'c> {
+    cluster: &'c Cluster,
+    folder: PathBuf,
+}
+
+impl<'c> Shop<'c> {
+    fn start(cluster: &'c Cluster) -> Self {
+        let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \
+                    volumes: ['first:/a', 'second:/b']}}\nvolumes: {first: , second: }\n";
+        Self { cluster, folder: cluster.up("h1", "shop", text, &[]) }
+    }
+
+    fn run(&self, host: &str, line: &str) -> CommandOutput {
+        self.cluster.shell(host, &self.folder, &format!("MUSTER {line}"))
+    }
+
+    /// Waits until the service runs on a host, appends a word to both volumes, and returns their content.
+    fn append(&self, host: &str, word: &str) -> String {
+        wait_for("the service runs", LONG_TIMEOUT, || {
+            self.cluster.docker(host, &["ps"]).contains("shop-db-1")
+        });
+        let line =
+            format!("echo {word} | tee -a /a/log /b/log >/dev/null; echo $(cat /a/log /b/log)");
+        self.cluster.docker_exec(host, "db", &line).trim().to_owned()
+    }
+
+    /// Starts a move that cannot get past the stop until the container `reader` on the source is gone.
+    fn start_blocked_move(&self, from: &str, to: &str) {
+        let reader =
+            ["run", "-d", "--name=reader", "-v", "shop_second:/b", "busybox:1", "sleep", "1d"];
+        self.cluster.docker(from, &reader);
+        let moved = self.run(from, &format!("volume mv --replace --timeout 1s shop_first {to}"));
+        assert!(moved.stderr.contains("copied"), "{moved:?}");
+        wait_for("the service has stopped", LONG_TIMEOUT, || {
+            self.run(from, "ps").stdout.contains("its data is moving")
+        });
     }
 }
 
 #[test]
-fn partial_move_can_be_reversed_or_resumed_after_down() {
-    let cluster = Cluster::with_images(2, &["busybox:1"]);
-    let text = "services: {db: {image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, \
-                volumes: ['first:/a', 'second:/b']}}\nvolumes: {first: , second: }\n";
-    let folder = cluster.up("h1", "shop", text, &[]);
-    let run = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}"));
-    let append = |word: &str| {
-        let line =
-            format!("echo {word} | tee -a /a/log /b/log >/dev/null; echo $(cat /a/log /b/log)");
-        exec_in_db(&cluster, &folder, &["sh", "-c", &line])
-    };
-    append("one");
-    let [from, to] = cluster.host_and_other("db");
-    // A volume cannot leave its host while a container uses it.
-    cluster.docker(
-        &from,
-        &["run", "-d", "--name=reader", "-v", "shop_second:/b", "busybox:1", "sleep", "1d"],
-    );
-    let move_half = || {
-        let moved = run(&format!("volume mv --replace --timeout 1s shop_first {to}"));
-        assert!(moved.stderr.contains("copied"), "{moved:?}");
-        interrupt_install(&cluster, [&from, &to], ["shop_first", "shop_second"]);
-        wait_for("only the first volume has arrived", LONG_TIMEOUT, || {
-            let list = run("volume ls").success();
-            list.contains(&format!("old copy; `{to}` has the current one"))
-                && !list.contains("shop_first.incoming")
-        });
-    };
+fn failed_install_leaves_the_whole_set_on_its_source() {
+    let cluster = &Cluster::with_images(2, &["busybox:1"]);
+    let shop = Shop::start(cluster);
+    let [from, to] = &cluster.host_and_other("db");
+    shop.append(from, "one");
 
-    move_half();
-    let way_back = format!("muster volume mv --replace shop_first {from}");
-    run("restart").assert_exit(1, &way_back);
-    let (findings, prediction) = (run("doctor").stdout, run(&format!("node whatif {from}")).stdout);
-    assert!(findings.contains("`shop_second` is still moving"), "{findings}");
-    assert!(prediction.contains("`shop_second` is moving"), "{prediction}");
-    run(&format!("volume mv shop_second {from}"))
-        .assert_exit(1, &format!("`shop_first`, which is on `{to}`"));
-    run(&format!("volume mv --replace shop_first {from}")).success();
-    assert_eq!(
-        (append("two"), cluster.host_of("db")),
-        ("one two one two".to_owned(), from.clone())
-    );
-
-    wait_for("the move is cancelled", LONG_TIMEOUT, || {
-        !cluster.docker(&to, &["volume", "ls", "-q"]).contains("shop_second.incoming")
+    shop.start_blocked_move(from, to);
+    shop.run("h1", "restart").assert_exit(1, &format!("muster volume mv shop_first {from}"));
+    assert!(shop.run("h1", "doctor").stdout.contains("`shop_second` is still moving"));
+    // A mount point cannot be renamed, so only the first volume gets into place.
+    let copy = "/var/lib/docker/volumes/shop_second.incoming/_data";
+    cluster.exec(to, &["mount", "--bind", copy, copy]).success();
+    cluster.docker(from, &["rm", "-f", "reader"]);
+    assert_eq!(shop.append(from, "two"), "one two one two");
+    wait_for("the target has set the first volume aside", LONG_TIMEOUT, || {
+        let volumes = cluster.docker(to, &["volume", "ls", "-q"]);
+        volumes.lines().all(|name| name.contains('.')) && volumes.contains("shop_first.old-")
     });
+    assert!(
+        shop.run("h1", "doctor").stdout.contains(&format!("`shop_second` has stayed on `{from}`"))
+    );
 
-    move_half();
-    run("down").success();
-    run("up --detach").success();
-    cluster.docker(&from, &["rm", "-f", "reader"]);
-    wait_for("the app runs", LONG_TIMEOUT, || cluster.docker(&to, &["ps"]).contains("shop-db-1"));
-    assert_eq!(append("three"), "one two three one two three");
+    let mv = format!("volume mv shop_first {to}");
+    shop.run("h1", &mv).assert_exit(3, &format!("`shop_first` stays on host `{from}`"));
+    cluster.exec(to, &["umount", copy]).success();
+    wait_for("the move succeeds", LONG_TIMEOUT, || shop.run("h1", &mv).code == 0);
+    assert_eq!(shop.append(to, "three"), "one two three one two three");
+}
+
+#[test]
+fn move_survives_agent_restarts_and_is_cancelled_if_its_target_dies() {
+    let cluster = &Cluster::with_images(2, &["busybox:1"]);
+    let shop = Shop::start(cluster);
+    let [first, second] = &cluster.host_and_other("db");
+    shop.append(first, "one");
+
+    shop.start_blocked_move(first, second);
+    for host in [first, second] {
+        cluster.control(&["stop", host, "agent", "KILL"]);
+    }
+    for host in [second, first] {
+        cluster.start_agent(host);
+    }
+    cluster.docker(first, &["rm", "-f", "reader"]);
+    assert_eq!(shop.append(second, "two"), "one two one two");
+    cluster.await_settled(second, "shop");
+
+    shop.start_blocked_move(second, first);
+    cluster.control(&["kill", first]);
+    assert_eq!(shop.append(second, "three"), "one two three one two three");
+    let findings = shop.run(second, "doctor").stdout;
+    assert!(findings.contains("stopped responding"), "{findings}");
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_api::{MovePlan, edits};
+use muster_data_steps::request;
 use muster_docker::CreateVolume;
 use muster_logic::core::{Core, Event};
 use muster_logic::placement::locate::{LocateInput, Note, sharing};
@@ -11,7 +12,7 @@ use muster_logic::testing::bind;
 use muster_logic::volumes::admission::{self, Admitted, admit};
 use muster_logic::volumes::standby::{groups, successor};
 use muster_logic::volumes::uses::{
-    VolumeUsers, current_on, holder, is_current_here, local_uses, other_user,
+    VolumeUsers, current_on, is_current_here, local_uses, other_user,
 };
 use muster_logic::volumes::witness::RENEWAL_INTERVAL;
 use muster_logic::volumes::{folders, last_run, moves};
@@ -23,7 +24,6 @@ use muster_model::{
 use muster_views::history;
 use muster_views::protection::move_plan;
 
-use super::contents::request;
 use super::{App, BLOG_VOLUME, FOLDER, Ledger, Model, RENAMED, Setup, Shared, VOLUME};
 use crate::simulator::apps::{removed, shop, shop_name};
 use crate::simulator::world::SubmitOutcome;
@@ -287,13 +287,16 @@ impl Model {
                 continue;
             }
             let (key, spec) = revision.data_spec(&data.name).expect("it is managed");
-            self.world.begin_move(to, &request(&revision.app, key, spec.clone()), &source).ok()?;
+            self.world.begin_move(
+                to,
+                &request(revision.app.as_str(), key, spec.clone()),
+                &source,
+            )?;
         }
         let command = format!("{}{name} h{}", moves::COMMAND_PREFIX, to + 1);
         let mut ordered = revision.open().expect("it has this version");
         moves::order(&mut ordered, &revision, name, &source, &target);
         self.submit(at, ordered, &command)?;
-        self.may_be_split |= is_redirected;
         if waits && from != to && self.is_healthy() && !is_redirected {
             self.await_result("`volume mv`", |model| {
                 let current = model.core(at).state().winner(&revision.app);
@@ -302,16 +305,6 @@ impl Model {
             });
         }
         Some(())
-    }
-
-    /// Moves the volumes that an interrupted move has left behind to the folder, as the error of `up` advises.
-    pub(super) fn complete_interrupted_move(&mut self, at: usize) -> Option<()> {
-        let view = self.core(at).view();
-        let host = |name: &str| holder(&view, &shop_name(), name);
-        let to = host(FOLDER).filter(|_| self.may_be_split)?;
-        let mut names = self.setup.data().iter();
-        let left = names.find(|name| host(name).is_some_and(|host| host != to))?;
-        self.move_set(at, left, self.world.index[&to], true)
     }
 
     /// Moves the shared data. If no host has a fault, it has to arrive.
@@ -332,7 +325,7 @@ impl Model {
         if from != to {
             let (key, spec) = current.volumes.clone().pop_first().expect("it has one");
             let volume = CreateVolume { app: current.app.to_string(), key, spec };
-            self.world.begin_move(to, &volume, &source).ok()?;
+            self.world.begin_move(to, &volume, &source)?;
         }
         let command = format!("{}{VOLUME} h{}", moves::COMMAND_PREFIX, to + 1);
         self.edit(at, App::Shop, &command, |all| {
@@ -407,7 +400,8 @@ impl Model {
             for name in [volume.to_owned(), moves::incoming(volume)] {
                 let VolumeUsers { apps, host: used_on, is_at_risk, .. } = self.use_on(host, &name);
                 let is_old = used_on.is_some_and(|used_on| used_on != self.world.hosts[host].id);
-                let is_unused = (apps.is_empty() || is_old) && !is_at_risk;
+                let is_copying = name != volume && self.world.hosts[host].steps.is_locked(volume);
+                let is_unused = (apps.is_empty() || is_old) && !is_at_risk && !is_copying;
                 if is_unused
                     && self.world.has_volume(host, &name)
                     && self.world.delete_volume(host, &name).is_ok()
@@ -450,8 +444,9 @@ impl Model {
         }
         self.removed = Some(host);
         self.world.event(at, Event::Removed(id.clone()));
+        let hosts = self.responding(at);
         self.await_result("`node rm`", |model| {
-            model.members().all(|one| model.core(one).state().is_removed(&id))
+            hosts.iter().all(|one| model.core(*one).state().is_removed(&id))
         });
         Some(())
     }

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use muster_logic::core::{Event, StandbyEvent};
+use muster_data_steps::{Host, request, retire};
+use muster_logic::core::Event;
 use muster_logic::volumes::folders::work;
 use muster_logic::volumes::missing::local_needs;
 use muster_logic::volumes::protection;
@@ -12,7 +13,6 @@ use muster_model::{
     DataLoss, PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
 };
 
-use super::contents::request;
 use super::{FOLDER, Model};
 use crate::simulator::world::World;
 
@@ -64,25 +64,22 @@ impl World {
         let found = work(&self.hosts[host].core().view());
         let before = self.hosts[host].engine.volumes().unwrap_or_default();
         self.review_folder(host);
-        let is_unplugged = self.contents.lacks_disk(host, FOLDER);
-        for (path, (_, takeover)) in found.moved.into_iter().filter(|_| !is_unplugged) {
-            if self.has_volume(host, &path) {
-                if self.is_mounted(host, &path) {
-                    continue;
+        for path in found.moved.into_keys() {
+            self.spawn(host, path.clone(), async move |agent| {
+                let before = agent.volumes().await;
+                // The next round tries again.
+                _ = retire::former_folder(&agent, &path).await;
+                if agent.volumes().await != before {
+                    agent.observe().await;
                 }
-                self.set_aside(host, &path).expect("the engine runs");
-            }
-            if let Some(takeover) = takeover {
-                _ = self
-                    .commit_standby(host, StandbyEvent::TookOver([path].into(), takeover.number));
-            }
+            });
         }
         let World { contents, hosts, .. } = self;
         let exists = |path: &String| contents.volumes.contains_key(&(host, path.clone()));
         let engine = &mut hosts[host].engine;
         for (path, app) in found.held.iter().filter(|(path, _)| exists(path)) {
             let spec = VolumeSpec { name: path.clone(), ..VolumeSpec::default() };
-            engine.ensure_volume(&request(app, path, spec)).expect("the engine runs");
+            engine.ensure_volume(&request(app.as_str(), path, spec)).expect("the engine runs");
         }
         // Other hosts rely on the report of a folder that they have handed over.
         if found.unused.get(FOLDER).is_some_and(|has_moved| !has_moved) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use muster_data_steps::request;
 use muster_docker::CreateVolume;
 use muster_logic::core::{Event, Freeze, StandbyEvent};
 use muster_logic::volumes::aside::{APP, Reason};
@@ -14,7 +15,6 @@ use muster_model::{
 };
 use muster_updates::rehearsal::{Rehearsal, empty};
 
-use super::contents::request;
 use super::{App, Model};
 
 /// An image that never becomes healthy.
@@ -78,7 +78,7 @@ impl Model {
         for (host, names) in rehearsal.clones() {
             let host = self.world.index[&host];
             for (original, clone) in names {
-                let created = request(&rehearsal.app, &clone, volume(&clone));
+                let created = request(rehearsal.app.as_str(), &clone, volume(&clone));
                 _ = self.world.hosts[host].engine.ensure_volume(&created);
                 paths.extend(
                     original.starts_with('/').then(|| (original, format!("/clones/{clone}"))),
@@ -134,7 +134,9 @@ impl Model {
         };
         self.world.observe(host);
         let report = SnapshotReport { result: Some(result), ..task.report };
-        _ = self.world.commit_standby(host, StandbyEvent::Snapshot(task.app, report));
+        _ = self
+            .world
+            .commit(host, Event::Standby(Box::new(StandbyEvent::Snapshot(task.app, report))));
     }
 
     fn take_snapshot(&mut self, host: usize, task: &Task) {

@@ -183,15 +183,16 @@ impl World {
     pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Continuation) {
         self.dirty = true;
         let now = self.now;
-        let fetched = match &then {
-            Continuation::Run(run) => self.fetch_data(index, run),
-            Continuation::Finish(_)
-            | Continuation::Pull(_)
-            | Continuation::Remove(_)
-            | Continuation::Start(_)
-            | Continuation::Stop(..) => Ok(()),
+        let then = match then {
+            Continuation::Run(run) if !run.continues.is_empty() => {
+                return self.take_over_for(index, id, run);
+            }
+            Continuation::Run(run) => match self.check_start(index, &run) {
+                Ok(()) => Continuation::Run(run),
+                Err(failure) => Continuation::Finish(Err(failure)),
+            },
+            other => other,
         };
-        let then = if fetched.is_ok() { then } else { Continuation::Finish(fetched) };
         let engine = &mut self.hosts[index].engine;
         engine.tick(now);
         let result = match then {
@@ -222,6 +223,13 @@ impl World {
         };
         self.observe(index);
         self.event(index, Event::Finished(id, result));
+    }
+
+    fn check_start(&self, index: usize, run: &RunReplica) -> Result<(), Failure> {
+        if run.volumes.values().any(|spec| spec.external && !self.has_volume(index, &spec.name)) {
+            return Err("an external volume does not exist".to_owned().into());
+        }
+        Ok(())
     }
 
     /// Runs a probe against a container.

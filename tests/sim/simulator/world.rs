@@ -30,6 +30,7 @@ use super::executor::Continuation;
 use super::fault_counts::FaultCounts;
 use super::network::SimNetwork;
 use super::witness::{RoundStep, SimWitness};
+use crate::data::agent::Steps;
 use crate::data::contents::Contents;
 use crate::hosts::fleet::Cloud;
 use crate::hosts::write_failures::WriteTracker;
@@ -60,6 +61,7 @@ pub(crate) struct SimHost {
     /// Whether Docker has no room for more data.
     pub(crate) is_disk_full: bool,
     pub(crate) writes: WriteTracker,
+    pub(crate) steps: Steps,
     /// What its next core ignores.
     pub(crate) quarantine: BTreeSet<Suspect>,
     pub(crate) engine: FakeHost,
@@ -113,6 +115,8 @@ pub(crate) enum AgentEvent {
     Continue(OperationId, Continuation),
     NetworkApplied(Box<NetworkIntent>),
     Witness(Box<RoundStep>),
+    /// The step with this key makes its next call.
+    Resume(String),
     /// Passed to the core unchanged.
     Core(Box<Event>),
 }
@@ -399,6 +403,7 @@ impl World {
                 self.event(host, Event::InPlace(intent));
             }
             AgentEvent::Witness(step) => self.step_round(host, *step),
+            AgentEvent::Resume(key) => self.resume(host, key),
             AgentEvent::Core(event) => self.event(host, *event),
         }
     }
@@ -459,6 +464,7 @@ impl World {
             }
             self.apply_effect(index, effect);
         }
+        self.spawn_move_steps(index);
     }
 
     fn apply_effect(&mut self, index: usize, effect: Effect) {
@@ -574,6 +580,7 @@ impl World {
         let seed = self.rng.next_u64();
         let host = &mut self.hosts[index];
         host.incarnation += 1;
+        host.steps = Steps::default();
         host.wake_at = Moment(u64::MAX);
         host.paused_until = Moment(0);
         host.refused.clear();
@@ -897,6 +904,7 @@ impl SimHost {
             is_disk_full: false,
             disk: Disk::default(),
             writes: WriteTracker::default(),
+            steps: Steps::default(),
             quarantine: BTreeSet::new(),
             engine,
             powered: true,

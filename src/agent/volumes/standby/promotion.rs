@@ -11,12 +11,12 @@ use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::last_run;
 use muster_logic::volumes::missing::lacks;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
 use muster_logic::volumes::uses::other_user;
 use muster_logic::volumes::witness::{ID_LABEL, label};
-use muster_logic::volumes::{last_run, moves};
 use muster_model::{
     AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
 };
@@ -124,16 +124,6 @@ fn prepare(
         ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
             .hint("try again in a moment")
     })?;
-    let mut moving = moves::in_progress(view).into_iter();
-    if let Some(one) =
-        moving.find(|one| group.volumes.contains_key(&one.spec.name) && one.from != *from)
-    {
-        let (from, to) = (view.host_name(&one.from), view.host_name(&one.to));
-        return Err(ApiError::user(format!("`{}` is moving from host `{from}` to `{to}`", one.spec.name)).hint(format!(
-            "the move continues once both hosts are up; if `{from}` is lost, run `muster node rm --force {from}`, \
-             and then promote the copy that `muster volume ls` lists as set aside"
-        )));
-    }
     let previous_host = view.host_name(from);
     if view.liveness(from) != Liveness::Dead && !lacks(view, from, group) {
         let message = format!("host `{previous_host}` has volume `{name}` and is still responding");

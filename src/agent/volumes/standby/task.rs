@@ -8,14 +8,13 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
-use super::takeover::{self, remove_copy};
 use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
+use muster_data_steps::{Host, retire, takeover};
 use muster_logic::core::{Core, Event, StandbyEvent};
-use muster_logic::volumes::standby::work::{Former, Order, Work, orphan_reason, work};
+use muster_logic::volumes::standby::work::{Order, Work, work};
 use muster_model::{HostId, PullPolicy, StandbyCopy};
-use muster_storage::aside::{Reason, set_aside, set_folder_aside};
 use muster_storage::copies::{CopyLocation, KEY, name_of};
 
 /// How often this host checks what it has to do.
@@ -57,7 +56,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    let mut rounds = FuturesUnordered::new();
+    let (host, mut rounds) = (cluster.local_host(), FuturesUnordered::new());
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
     let (mut polled, mut has_work) = (Instant::now(), true);
     loop {
@@ -92,26 +91,24 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             }
         }
         for (app, promotion) in takeovers.iter().filter(|(_, promotion)| is_idle(&promotion.copy)) {
-            let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
-            if let Err(failure) = takeover::complete(&cluster.storage, agent, app, promotion).await
-            {
+            if let Err(failure) = takeover::complete(&host, app, promotion).await {
                 tracing::warn!(%app, reason = failure.reason, "cannot complete a failover yet");
             }
             cluster.observer.observe().await;
         }
         for name in orphaned.iter().filter(|name| is_idle(name)) {
-            if let Err(reason) = cluster.set_copy_aside(name).await {
-                log(&reason);
+            if let Err(failure) = retire::orphaned_copy(&host, name).await {
+                log(&failure.reason);
             }
         }
         for name in unneeded.iter().filter(|name| is_idle(name)) {
-            if let Err(reason) = cluster.drop_copy(name).await {
-                log(&reason);
+            if let Err(failure) = retire::unneeded_copy(&host, name).await {
+                log(&failure.reason);
             }
         }
         for one in former {
-            if let Err(reason) = cluster.retire_volume(one).await {
-                log(&reason);
+            if let Err(failure) = retire::former_volume(&host, one).await {
+                log(&failure.reason);
             }
         }
         for order in orders {
@@ -224,7 +221,7 @@ impl Cluster {
                 move |core: &Core| is_promoted(core, &copy) && !reported(core).contains_key(&key);
             let is_done = self.core.query(is_done).await.map_err(|error| error.message)?;
             if is_done && location.present().await == Ok(None) {
-                remove_copy(storage, name).await.map_err(|failure| failure.reason)?;
+                self.local_host().remove_copy(name).await.map_err(|failure| failure.reason)?;
             } else {
                 locations.insert(name.to_owned(), location);
             }
@@ -304,43 +301,6 @@ impl Cluster {
     async fn commit(&self, event: StandbyEvent) -> Result<(), String> {
         let noted = self.core.commit(Event::Standby(Box::new(event))).await;
         noted.map_err(|error| error.message)
-    }
-
-    async fn drop_copy(&self, name: &str) -> Result<(), String> {
-        let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-        remove_copy(&self.storage, name).await.map_err(|failure| failure.reason)?;
-        self.report_stall(name, None).await;
-        self.commit(StandbyEvent::Removed(name.to_owned())).await
-    }
-
-    /// Keeps the data of a copy whose original is lost, and makes way for a copy of the new volumes.
-    async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
-        let (storage, now) = (&self.storage, self.core.now().wall);
-        let guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-        let copy = name.to_owned();
-        let reason = self.core.query(move |core| orphan_reason(&core.view(), &copy)).await;
-        let reason = reason.map_err(|error| error.message)?;
-        if let Some(location) = CopyLocation::find(storage, name).await? {
-            for volume in location.complete().await?.iter().flat_map(|copy| &copy.volumes) {
-                let data = (volume.as_str(), location.part(volume));
-                let aside = set_folder_aside(storage, data, reason, now).await;
-                aside.map_err(|failure| failure.reason)?;
-            }
-        }
-        drop(guard);
-        self.drop_copy(name).await?;
-        self.observer.observe().await;
-        Ok(())
-    }
-
-    /// Puts aside a volume that has continued on another host.
-    async fn retire_volume(&self, Former { spec, number, at }: Former) -> Result<(), String> {
-        let _guard = self.mover.try_lock(&spec.name).map_err(|failure| failure.reason)?;
-        let aside = set_aside(&self.storage, &spec.name, Reason::Superseded, at).await;
-        aside.map_err(|failure| failure.reason)?;
-        self.commit(StandbyEvent::TookOver([spec.name].into(), number)).await?;
-        self.observer.observe().await;
-        Ok(())
     }
 }
 

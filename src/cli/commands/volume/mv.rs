@@ -75,8 +75,13 @@ pub(crate) async fn move_volume(
     let (request, preview) = moving.order().await?;
     submit::show_plan(&preview, context)?;
     let deadline = Instant::now() + args.timeout;
-    let applied =
-        apply_until(context, client, request, Some((Until::Settled, args.timeout))).await?;
+    let applied = apply_until(context, client, request, Some((Until::Settled, args.timeout))).await;
+    if applied.is_err()
+        && let Some(outcome) = moving.describe_outcome().await
+    {
+        printer.warn(&outcome);
+    }
+    let applied = applied?;
     // Without a running service, there was nothing else to wait for.
     moving.await_arrival(deadline).await?;
     let names = moving.names();

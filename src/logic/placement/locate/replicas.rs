@@ -1,7 +1,7 @@
 //! Locates the volumes and paths of single replicas, which templates such as `{{.Task.Slot}}` name.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{Finder, LocateInput, Located, Note, PlacementUnit, key, pods};
 use muster_model::{
@@ -71,7 +71,7 @@ pub(super) fn locate(
 ) -> BTreeSet<String> {
     let mut fresh = BTreeSet::new();
     for unit in replicas.iter().filter(|unit| !unit.data.is_empty()) {
-        let location = match moving(finder, unit) {
+        let location = match moving(unit) {
             Some(place) => Some(place),
             None => match finder.place(&[unit.name], &unit.data) {
                 Ok(found) => found.map(|(host, reason)| {
@@ -108,20 +108,11 @@ fn hostname(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> String {
     ReplicaId { app, service: unit.name.clone(), index: unit.index.unwrap_or_default() }.hostname()
 }
 
-/// Returns the hosts between which the data of a replica moves: as requested by this revision, or by an earlier one
-/// whose move is not complete.
-fn moving(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> Option<ReplicaData> {
-    let LocateInput { view, revision, .. } = finder.input;
-    let find_moving = |all: &BTreeMap<String, ReplicaData>| {
-        let mut places = unit.data.iter().filter_map(|data| all.get(&data.name).cloned());
-        places.find(|location| location.from.is_some())
-    };
-    if let Some(location) = find_moving(&unit.deployment.placement.replica_data) {
-        return Some(location);
-    }
-    let before = view.state.winner(&revision.app)?.deployment(unit.name)?;
-    let before = find_moving(&before.placement.replica_data)?;
-    super::is_in_flight(&finder.input, &unit.data, &before.host).then_some(before)
+/// Returns the hosts between which this revision moves the data of a replica.
+fn moving(unit: &PlacementUnit<'_>) -> Option<ReplicaData> {
+    let all = &unit.deployment.placement.replica_data;
+    let mut places = unit.data.iter().filter_map(|data| all.get(&data.name));
+    places.find(|location| location.from.is_some()).cloned()
 }
 
 /// Adds the locations to a revision, and paths on file servers. Omits locations that follow from the plan.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{Cluster, deployment, host, revision, short};
+use crate::testing::{Cluster, deployment, host, revision, short, volume};
 use muster_model::{Generation, Life, Plan, Resources, Revision};
 
 const GIB: u64 = 1 << 30;
@@ -31,6 +31,18 @@ fn phases(cluster: &mut Cluster, phase_of: impl Fn(u32) -> (Phase, Option<i64>))
         status.reason =
             code.filter(|code| *code != 0).map(|code| format!("exited with code {code}"));
     });
+}
+
+#[test]
+fn gang_follows_its_volume() {
+    let mut job = train(2, GIB, None).deployments.pop_first().unwrap().1;
+    (job.container.mounts, job.placement.data_host) = (vec![volume("data")], Some(host(1)));
+    let mut cluster = Cluster::running(2, revision(1, &[("train", job)]));
+    let hosts = |plan: Plan| Vec::from_iter(plan.assignments.into_iter().map(|member| member.host));
+    assert_eq!(hosts(cluster.current()), [host(1), host(1)]);
+
+    cluster.hand_over("shop_data", 1, 2);
+    assert_eq!(hosts(cluster.settle()), [host(2), host(2)]);
 }
 
 #[test]

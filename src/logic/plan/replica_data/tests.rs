@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::targets::run_of;
-use crate::testing::{Cluster, dependency, deployment, host, revision, short, templates, volume};
+use crate::testing::{
+    Cluster, dependency, deployment, host, host_number, revision, short, templates, volume,
+};
 use muster_model::{
     Cause, Condition, Deployment, HostId, Plan, ReplicaData, ReplicaId, Replicas, Revision, Run,
     RunState, Waiting,
@@ -115,6 +117,9 @@ fn replica_follows_its_volume_to_another_host() {
     let placement = &mut moved.deployments.get_mut(&"db".into()).unwrap().placement;
     placement.replica_data.insert(format!("data-{index}"), location);
     cluster.submit(moved);
+    assert_eq!(placements(&cluster.settle()), before, "the data has not moved yet");
+
+    cluster.hand_over(&format!("data-{index}"), host_number(from), host_number(to));
     let mut expected = before.clone();
     expected.insert(*index, (to.clone(), to.clone()));
     assert_eq!(placements(&cluster.settle()), expected, "the others stay");

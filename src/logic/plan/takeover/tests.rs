@@ -134,7 +134,7 @@ fn copy_takes_over_from_the_dead_source_of_a_move() {
     cluster.add_volume(2, "shop_data.incoming");
     cluster.submit(moved);
     let moving = cluster.plan().unwrap();
-    assert!(moving.assignments.iter().any(|one| one.host == host(2)), "{moving:?}");
+    assert_eq!(moving.assignments[0].host, host(3));
     assert!(!takes_over(&cluster, Some(&host(1))));
 
     cluster.kill(3);
@@ -146,6 +146,23 @@ fn copy_takes_over_from_the_dead_source_of_a_move() {
         (&plan.takeovers["shop_data"].from, &plan.assignments[0].host),
         (&host(3), &host(1))
     );
+}
+
+#[test]
+fn partial_copy_of_a_cancelled_move_does_not_undo_a_takeover_by_its_target() {
+    let (mut cluster, mut moved) = (protected(), shop(2));
+    let db = moved.deployments.values_mut().next().unwrap();
+    (db.placement.data_host, db.placement.data_from) = (Some(host(1)), Some(host(3)));
+    cluster.add_volume(1, "shop_data.incoming");
+    cluster.submit(moved);
+    cluster.settle();
+    cluster.kill(3);
+    cluster.planned_by(1, next(&cluster, Some(&host(1))).unwrap());
+
+    assert!(
+        cluster.look(|view| crate::legacy::moves::premature(view, view.plans[&app()]).is_empty())
+    );
+    assert_eq!(cluster.settle().pins["shop_data"], host(1));
 }
 
 #[test]
@@ -176,9 +193,12 @@ fn later_revision_can_move_the_volume_again() {
     let db = moved.deployments.values_mut().next().unwrap();
     (db.placement.data_host, db.placement.data_from) = (Some(host(2)), Some(host(1)));
     cluster.submit(moved);
-    assert_eq!(cluster.settle().pins["shop_data"], host(1), "the copy is not the volume yet");
-    let done = [("shop_data".to_owned(), 1)].into();
-    cluster.report_standbys(1, &HostStandbys { done, ..HostStandbys::default() });
+    assert_eq!(cluster.settle().pins["shop_data"], host(1));
+
+    let (done, handed_over) =
+        ([("shop_data".to_owned(), 1)].into(), [("shop_data".to_owned(), host(2))].into());
+    cluster.report_standbys(1, &HostStandbys { done, handed_over, ..HostStandbys::default() });
+    cluster.add_volume(2, "shop_data");
     let plan = cluster.settle();
     assert_eq!(plan.assignments[0].host, host(2));
     assert!(plan.takeovers["shop_data"].moved);

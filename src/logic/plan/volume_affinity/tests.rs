@@ -249,6 +249,29 @@ fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
 }
 
 #[test]
+fn shared_tmpfs_and_its_services_follow_a_volume_that_has_moved() {
+    let mut php = mounting(&[volume("sockets"), volume("data")]);
+    php.placement.data_host = Some(host(1));
+    let mut all = revision(1, &[("nginx", mounting(&[volume("sockets")])), ("php", php)]);
+    all.volumes
+        .get_mut("sockets")
+        .unwrap()
+        .driver_opts
+        .insert("type".to_owned(), "tmpfs".to_owned());
+    let mut cluster = Cluster::running(2, all);
+    assert_eq!(hosts(&cluster), [host(1)].into());
+
+    cluster.hand_over("shop_data", 1, 2);
+    let plan = cluster.settle();
+    assert_eq!(
+        (hosts(&cluster), plan.assignments.len()),
+        ([host(2)].into(), 2),
+        "{:?}",
+        short(&plan)
+    );
+}
+
+#[test]
 fn single_writer_never_overlaps_during_an_update() {
     let submit = |cluster: &mut Cluster, sequence, replicas, image: &str| {
         let mut deployment = mounting(&[volume("nas")]);

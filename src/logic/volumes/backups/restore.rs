@@ -9,7 +9,7 @@ pub use crate::deprecated::volume_backup_restore::*;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::folders;
-use crate::volumes::handover::is_in_transit;
+use crate::volumes::moves::is_changing_hosts;
 use muster_model::{
     AppName, HostId, Liveness, Plan, Replicas, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
 };
@@ -242,7 +242,7 @@ pub fn is_moving(
     (revision, plan): (&SealedRevision, &Plan),
     (key, name): (&str, &str),
 ) -> bool {
-    if is_in_transit(view, name) {
+    if is_changing_hosts(view, name) {
         return true;
     }
     if is_per_host(revision, key) {

@@ -56,6 +56,21 @@ fn mount_point_is_backed_up_moved_and_taken_over() {
 }
 
 #[test]
+fn folder_does_not_move_back_to_a_host_whose_disk_is_missing() {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    let app = App::start(cluster, "back", "./data:/data", "");
+    let mv = |to: &str| sh(cluster, "h2", &format!("MUSTER volume mv /srv/pool/back/data {to}"));
+    mv("h2").success();
+    await_output(cluster, "h1", "readlink pool/back/data", "moved-to-h2");
+
+    disk(cluster, "h1", "unplug");
+    mv("h1").assert_exit(1, "belongs on the disk `/srv/pool`, which is not mounted");
+    disk(cluster, "h1", "plug");
+    mv("h1").success();
+    app.assert_runs("h1", "one");
+}
+
+#[test]
 fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     let cluster = &with_disks(2, &["busybox:1"]);
     cluster.control(&["disk", "h2", DATASET, "add", "8"]);
@@ -64,7 +79,7 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
         sh(cluster, "h1", &format!("head -c {megabytes}M /dev/urandom >{DATASET}/big")).success();
     };
     grow(10);
-    let mv = |to: &str| sh(cluster, "h1", &format!("MUSTER volume mv --timeout 1s {DATASET} {to}"));
+    let mv = |to: &str| sh(cluster, "h1", &format!("MUSTER volume mv {DATASET} {to}"));
     mv("h2").assert_exit(3, "enlarge or unmount it");
     app.assert_runs("h1", "big one");
 
@@ -72,12 +87,7 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     grow(1);
     sh(cluster, "h1", &format!("cd {DATASET} && mkdir many && cd many && seq 3000 | xargs touch"))
         .success();
-    mv("h2");
-    app.await_waiting("No space left on device");
-    let cancel = format!("volume mv {DATASET} h1");
-    assert!(app.reason("h1").contains(&cancel));
-    await_problem(cluster, "h1", "cannot move from `h1` to `h2`");
-    sh(cluster, "h1", &format!("MUSTER {cancel}")).success();
+    mv("h2").assert_exit(3, "No space left on device");
     app.assert_runs("h1", "big many one");
     assert_eq!(app.reason("h1"), "");
 

@@ -73,15 +73,10 @@ fn set_is_never_split_by_a_move_or_a_missing_disk() {
     wait_for("there is a copy", LONG_TIMEOUT, || ["h2", "h3"].iter().any(has_copy));
     let [keeper, target] = if has_copy(&"h2") { ["h2", "h3"] } else { ["h3", "h2"] };
 
-    // The final sync of the folder completes, and that of the volume waits for this container.
+    // The final sync waits for this container.
     sh(cluster, "h1", "docker run -d -v gallery_rows:/data:ro busybox:1 sleep 1d").success();
     sh(cluster, "h1", &format!("MUSTER volume mv --timeout 1s gallery_rows {target}"));
-    wait_for("the folder is handed over", LONG_TIMEOUT, || {
-        cluster.output_of("h1", "agent").contains("handing a volume over")
-    });
-    let is_synced = "cat pool/gallery/uploads.incoming/last";
-    let last = sh(cluster, "h1", "cat pool/gallery/uploads*/last").success();
-    await_output(cluster, target, is_synced, &last);
+    await_output(cluster, target, "MUSTER ps -p gallery", "its data is moving");
     cluster.control(&["kill", "h1"]);
     await_gallery(cluster, keeper);
     assert_ne!(sh(cluster, target, "ls pool/gallery/uploads/last").code, 0);

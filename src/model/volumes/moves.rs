@@ -1,0 +1,92 @@
+//! What the two hosts of a move store about it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_data::{DataId, Ledger, Operation, RequestId, Role};
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, HostId, RevisionId, ServiceName, VolumeSpec};
+
+/// A host's part in moves.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HostMoves {
+    /// Its state in the ownership protocol. Data is only listed while it moves.
+    pub ledger: Ledger<HostId>,
+    /// Its incoming and outgoing moves. An outgoing one stays while its revision is current, so that it runs only once.
+    pub sets: Vec<SetMove>,
+}
+
+/// One attempt to move a data set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMove {
+    /// Id of its operation in the source's ledger.
+    pub id: RequestId,
+    /// The app that requested it.
+    pub app: AppName,
+    /// The source.
+    pub from: HostId,
+    /// The target.
+    pub to: HostId,
+    /// The volumes and folders.
+    pub members: BTreeMap<DataId, MovedData>,
+    /// The revision of each app that used the data when the move began. A newer one may need other data with it.
+    pub revisions: BTreeMap<AppName, RevisionId>,
+    /// Number of the last takeover before the move. A later one supersedes the move.
+    pub takeover: u64,
+    /// Why this host has abandoned it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+}
+
+/// A volume or folder in a move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedData {
+    /// Its key in the Compose file.
+    pub key: String,
+    /// How the target creates it.
+    pub spec: VolumeSpec,
+    /// The services and jobs that mount it.
+    pub services: BTreeSet<ServiceName>,
+    /// The number of the replica, if it belongs to a single one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<u32>,
+}
+
+impl HostMoves {
+    /// Returns true if the host has never taken part in a move.
+    pub fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns this host's entry for a move.
+    pub fn set(&self, id: RequestId) -> Option<&SetMove> {
+        self.sets.iter().find(|set| set.id == id)
+    }
+
+    /// Returns the operation of an outgoing move.
+    pub fn operation(&self, set: &SetMove) -> Option<&Operation<HostId>> {
+        self.ledger.operations.iter().find(|operation| operation.request.id == set.id)
+    }
+
+    /// Like [`Self::operation`], but only until it has ended.
+    pub fn open_operation(&self, set: &SetMove) -> Option<&Operation<HostId>> {
+        self.operation(set).filter(|operation| operation.outcome().is_none())
+    }
+
+    /// Returns the state of this host's files. A target has none before its first copy is complete.
+    pub fn role(&self, set: &SetMove) -> Option<Role> {
+        Some(self.ledger.holding(*set.members.keys().next()?)?.role)
+    }
+}
+
+impl SetMove {
+    /// Returns the Docker names and paths of the members.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.members.values().map(|member| &member.spec.name)
+    }
+
+    /// Returns true if a volume or folder is a member.
+    pub fn has(&self, name: &str) -> bool {
+        self.names().any(|own| own == name)
+    }
+}
