@@ -132,6 +132,8 @@ pub(super) struct Cluster {
     pub(super) certificates: CertificateCache,
     /// Allows one backup or restore at a time, so that no volume is copied twice.
     pub(super) backup_lock: Semaphore,
+    /// Held while this host restores whole apps.
+    pub(super) recovery_lock: Semaphore,
     /// Allows one check for newer images at a time, so that no registry is asked twice.
     pub(super) image_checks: Semaphore,
     /// Coordinates backups and restores of several hosts.

@@ -226,6 +226,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         certificates,
         floating,
         backup_lock: Semaphore::new(1),
+        recovery_lock: Semaphore::new(1),
         image_checks: Semaphore::new(1),
         backup_coordinator: BackupCoordinator::default(),
         path_test_permits: Semaphore::new(paths::REQUESTS_MAX),

@@ -17,6 +17,7 @@ mod jobs;
 mod monitoring;
 mod projects;
 mod provider;
+mod recovery;
 pub mod samples;
 mod state;
 mod stored;
@@ -31,6 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use async_trait::async_trait;
 use bytes::Bytes;
 
+pub use self::recovery::{FakeRecovery, SavedApp};
 pub use self::state::FakeState;
 use self::views::{changes, detail, drain_plan, host_id, index_of, node};
 use super::{

@@ -76,6 +76,8 @@ pub fn judge_backups(all: &ClusterBackups) -> Vec<Finding> {
             Finding::warning("backups", found, "run `muster backup check`").on(host)
         }));
     }
+    let problems = all.app_problems().into_iter();
+    findings.extend(problems.map(|(_, found, remedy)| Finding::problem("backups", found, remedy)));
     if settings.schedule.is_none() {
         let remedy = "set one with `muster backup set --schedule`";
         findings.push(Finding::warning("backups", "backups are not scheduled", remedy));

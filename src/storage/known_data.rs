@@ -32,12 +32,22 @@ pub(crate) struct Entry {
     pub(crate) users: Users,
     /// Whether services are waiting for it. Files that appear then may be half of a copy that somebody is making.
     pub(crate) is_awaited: bool,
+    /// Whether it was empty when a container first used it, and has not been replaced by a copy since.
+    #[serde(default)]
+    pub(crate) started_empty: bool,
 }
 
 impl Entry {
     pub(crate) fn new() -> Self {
         let users = Users::new();
-        Self { id: rand::random(), identity: None, labels: None, users, is_awaited: false }
+        Self {
+            id: rand::random(),
+            identity: None,
+            labels: None,
+            users,
+            is_awaited: false,
+            started_empty: false,
+        }
     }
 }
 
@@ -52,6 +62,8 @@ pub(crate) struct KnownData {
     pub(crate) missing: Mutex<BTreeMap<String, DataLoss>>,
     /// The disks that were read-only at the start of the current round of checks.
     pub(crate) read_only: Mutex<BTreeSet<String>>,
+    /// What was empty or absent before a start, and has no identity yet.
+    pub(crate) blank: Mutex<BTreeSet<String>>,
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
     /// Why the file could not be read, until somebody deletes it.
     damage: Mutex<Option<String>>,
@@ -64,8 +76,8 @@ impl KnownData {
         let damage = Mutex::new(read.as_ref().err().map(ToString::to_string));
         let entries: BTreeMap<String, Entry> = read.ok().flatten().unwrap_or_default();
         let (saved, entries) = (Mutex::new(entries.clone()), Mutex::new(entries));
-        let (missing, read_only, locks) = Default::default();
-        Self { file, entries, saved, missing, read_only, locks, damage }
+        let (missing, read_only, blank, locks) = Default::default();
+        Self { file, entries, saved, missing, read_only, blank, locks, damage }
     }
 
     /// Fails while the file is damaged: without it, missing data would count as new. Blocks.

@@ -6,6 +6,7 @@ pub mod copies;
 mod disk;
 pub mod files;
 pub mod folders;
+pub mod graft;
 mod identity;
 pub mod inspect;
 mod known_data;

@@ -2,6 +2,7 @@
 
 pub mod errors;
 pub mod files;
+pub mod listing;
 pub mod locks;
 pub mod memory;
 pub mod output;

@@ -86,6 +86,15 @@ impl Storage {
             self.change(name, move |entry| entry.is_awaited |= is_awaited).await;
             return Ok(Some(reason));
         }
+        if identity.is_none() && occasion == Occasion::Start {
+            let path = self.path_of(name).await?;
+            if !self
+                .on_known(name, move |_| path.map_or(Ok(false), |path| has_files(&path)))
+                .await?
+            {
+                lock(&self.known.blank).insert(name.to_owned());
+            }
+        }
         if identity.is_some() || occasion != Occasion::Unused && !need.users.is_empty() {
             self.record(name, need.writes, need.users.clone()).await?;
         }
@@ -119,6 +128,8 @@ impl Storage {
     pub async fn adopt(&self, name: &str) -> Result<(), StorageError> {
         let _guard = self.known.lock(name).await;
         self.drop_entries(name, false).await;
+        lock(&self.known.blank).remove(name);
+        self.change(name, |entry| entry.started_empty = false).await;
         self.record(name, true, Users::new()).await
     }
 
@@ -172,6 +183,11 @@ impl Storage {
     /// Returns the id of a volume or path that this host has used.
     pub fn id_of(&self, name: &str) -> Option<u64> {
         self.known.get(name).map(|entry| entry.id)
+    }
+
+    /// Returns the id of a volume or folder if it started out empty on this host.
+    pub fn origin_of(&self, name: &str) -> Option<u64> {
+        self.known.get(name).filter(|entry| entry.started_empty).map(|entry| entry.id)
     }
 
     /// Returns the data that this host has used, each with its apps, and whether a user has given it up.
@@ -253,11 +269,13 @@ impl Storage {
             let own = self.volumes().await?.into_iter().find(|volume| volume.name == name);
             labels = own.map(|Labelled { app, key, .. }| (app, key));
         }
+        let is_blank = found.is_some() && lock(&self.known.blank).remove(name);
         let key = name.to_owned();
         let record = move |all: &mut BTreeMap<String, Entry>| {
             if found.is_some() || all.contains_key(&key) {
                 let entry = all.entry(key).or_insert_with(Entry::new);
                 (entry.identity, entry.is_awaited) = (found, false);
+                entry.started_empty |= is_blank;
                 entry.labels = labels.or(entry.labels.take());
                 entry.users.extend(users);
             }

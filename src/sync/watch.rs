@@ -104,6 +104,12 @@ impl Watcher {
         started.map_err(|error| error.to_string())
     }
 
+    /// Forgets a reader that will not ask again, and stops watching the folder if it has no other.
+    pub fn release(&self, path: &Path, reader: &str) {
+        let state = self.state(path);
+        lock(&state).tree.take_if(|tree| !tree.remove_reader(reader));
+    }
+
     /// Treats the paths in which a copy differs as changed.
     pub(crate) fn mark(&self, path: &Path, differences: Vec<(PathBuf, Extent)>) {
         if let Some(tree) = &lock(&self.state(path)).tree {

@@ -93,7 +93,8 @@ pub fn all(state: &State) -> Vec<Service> {
 
 /// Returns the services of an app, if it runs.
 pub fn of_app(state: &State, app: &AppName) -> Vec<Service> {
-    let Some(winner) = state.winner(app).filter(|winner| winner.intent == Intent::Run) else {
+    let running = state.winner(app).filter(|winner| winner.intent == Intent::Run);
+    let Some(winner) = running.filter(|winner| winner.unfinished_restore().is_none()) else {
         return Vec::new();
     };
     let defaults = store::policy(state).rules;

@@ -14,7 +14,7 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
     let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),
-        hint: Some(recovery_hint(view, requested)),
+        hint: Some(recovery_hint(requested)),
         image: None,
     })
 }
@@ -25,7 +25,7 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
         message: format!(
             "the app starts over without its data on the removed host, such as `{data}`"
         ),
-        hint: Some(recovery_hint(view, requested)),
+        hint: Some(recovery_hint(requested)),
     });
     let replicas = view.statuses().map(|(_, status)| status).filter(|status| {
         requested.intent == Intent::Remove && status.replica.app == requested.app && status.own_data
@@ -47,12 +47,6 @@ fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v Str
     })
 }
 
-/// Backups of folders outside the project belong to their paths, which `up` on a laptop may turn into new volumes.
-fn recovery_hint(view: &ClusterView<'_>, Revision { app, .. }: &Revision) -> String {
-    let folder = view.state.winner(app).and_then(|winner| winner.data.folder.as_ref());
-    let folder = folder.map_or("the same folder as before".to_owned(), |path| format!("`{path}`"));
-    format!(
-        "to get a backup back, run `muster up` on a host in {folder}, then `muster restore --detach {app}` and \
-         `muster up --force-recreate`; `muster config --source` has the Compose files"
-    )
+fn recovery_hint(Revision { app, .. }: &Revision) -> String {
+    format!("to get its backup back, run `muster down -p {app}`, then `muster restore {app}`")
 }

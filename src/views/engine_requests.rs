@@ -8,8 +8,8 @@ use muster_logic::network::names::SEARCH_DOMAIN;
 use muster_logic::volumes::moves;
 use muster_model::addresses::bridge_name;
 use muster_model::{
-    ContainerSpec, Mount, MountSource, NetworkBlock, NetworkSpec, ReplicaId, VolumeSpec,
-    clean_path, sha256_hex,
+    ANONYMOUS_PREFIX, ContainerSpec, Mount, MountSource, NetworkBlock, NetworkSpec, ReplicaId,
+    VolumeSpec, clean_path, sha256_hex,
 };
 
 /// Returns the networks that a replica needs on its host.
@@ -62,9 +62,6 @@ fn search_names(spec: &mut ContainerSpec, host: &ResolvConf) {
     spec.dns_search.push(SEARCH_DOMAIN.to_owned());
 }
 
-/// Prefix for the keys of volumes that replace anonymous ones.
-const ANONYMOUS_PREFIX: &str = "anonymous:";
-
 /// Replaces the anonymous volumes of a container, including those that its image declares, with named ones. Its
 /// successor on this host gets the same names, and so the data. Returns the named volumes.
 pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec<CreateVolume> {
@@ -107,7 +104,8 @@ fn declared_mounts<'a>(
     free.map(|target| Mount { target, read_only: false, source: MountSource::Anonymous }).collect()
 }
 
-fn anonymous_name(ReplicaId { app, service, index }: &ReplicaId, target: &str) -> String {
+/// Returns the name that [`keep_anonymous`] gives to the volume at a path.
+pub fn anonymous_name(ReplicaId { app, service, index }: &ReplicaId, target: &str) -> String {
     format!("{app}_{service}-{index}_{}", &sha256_hex(target.as_bytes())[..12])
 }
 

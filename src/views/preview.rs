@@ -5,7 +5,7 @@ mod causes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::build_revision::{SubmitOptions, next_revision, unseal};
+pub use self::build_revision::{SubmitOptions, check_restored, next_revision, unseal};
 use self::causes::Causes;
 pub use crate::deprecated::preview::*;
 use crate::ingress::configured;

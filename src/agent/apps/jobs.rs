@@ -237,6 +237,7 @@ fn check_runnable(
     service: &ServiceName,
 ) -> Result<ServiceName, ApiError> {
     let revision = running(core.state(), app)?;
+    muster_views::preview::check_restored(revision)?;
     let name = match revision.jobs.get(service) {
         Some(job) if job.manual => service.clone(),
         Some(_) => {

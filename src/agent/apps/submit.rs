@@ -12,6 +12,7 @@ mod proxies;
 pub(crate) mod rehearsal;
 mod replicate;
 mod resolve;
+mod restored;
 mod runs;
 mod sites;
 mod sources;
@@ -40,8 +41,8 @@ use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
 
 use muster_model::{
-    HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
-    limits,
+    HANDOVER_COMMAND, Intent, ProjectRole, RESTORE_COMMAND, Revision, RevisionId, SealedRevision,
+    WallSeconds, limits,
 };
 use muster_monitoring::spans;
 use muster_swarm::Actor;
@@ -78,6 +79,11 @@ impl Agent {
         request.asked = Some(cluster.host.clone());
         if request.command.len() > COMMAND_MAX {
             return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
+        }
+        if request.command.starts_with(RESTORE_COMMAND) {
+            return Err(ApiError::user(format!(
+                "`command` must not begin with `{RESTORE_COMMAND}`"
+            )));
         }
         views::sources::accept(&mut request, principal.member())?;
         if principal.member().is_some() {
@@ -123,10 +129,19 @@ impl Agent {
         if let Some(revision) = self.with_platforms(cluster, &request.revision).await? {
             request.revision = revision.into();
         }
+        self.submit_persistently(cluster, principal, &request).await
+    }
+
+    async fn submit_persistently(
+        &self,
+        cluster: &Cluster,
+        principal: &Principal,
+        request: &SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
         // The coordinator may have just died without being noticed. Another host takes over within seconds.
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         loop {
-            match self.submit_to_coordinator(cluster, principal, &request).await {
+            match self.submit_to_coordinator(cluster, principal, request).await {
                 Err(RpcError::Unreachable(error)) if Instant::now() < deadline => {
                     tracing::info!(%error, "no response from the app's coordinator; retrying");
                     tokio::time::sleep(RETRY_DELAY).await;
@@ -200,6 +215,13 @@ impl Agent {
         from: Option<RevisionId>,
         folder: Option<String>,
     ) -> Result<Validation, ApiError> {
+        if revision.intent == Intent::Run {
+            let app = revision.app.clone();
+            let check = move |core: &Core| {
+                core.state().winner(&app).map_or(Ok(()), |it| preview::check_restored(it))
+            };
+            cluster.core.query(check).await??;
+        }
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
         let (revision, unset) = cluster.with_variables(principal, revision, from.clone()).await?;

@@ -79,7 +79,9 @@ peer_calls! {
     /// Clones volumes and folders into the named volumes of a rehearsal. Returns where each folder or file is.
     INFO "clone_data" CloneData { app: AppName, names: BTreeMap<String, String> } => "cloned" BTreeMap<String, String>;
     /// Backs up the host's volumes.
-    INFO "back_up" BackUp(muster_api::BackUp) => "backed_up" HostBackedUp;
+    INFO "back_up" BackUp(HostBackup) => "backed_up" HostBackedUp;
+    /// Tests the host's last backups of some apps.
+    INFO "test_backups" TestBackups(muster_api::BackUp) => "backups_tested" Vec<muster_api::TestedBackup>;
     /// Checks that the host can use the repository for backups.
     DEBUG "try_repository" TryRepository => "go_on" bool;
     /// Checks that the host sees the last step of a probe on a witness, and writes the next one.
@@ -90,6 +92,8 @@ peer_calls! {
         => "go_on" bool;
     /// Replaces the content of volumes on the host.
     INFO "restore_volumes" RestoreVolumes(Box<HostRestore>) => "restored" ();
+    /// Restores one path in a volume on the host. Returns the volume with what it has replaced.
+    INFO "restore_files" RestoreFiles { order: Box<HostRestore>, path: String } => "files_restored" Option<String>;
     /// Reports a step of a restore, and asks whether all hosts have completed it. Sent to the host that started the
     /// restore.
     DEBUG "restoring" Restoring { restore: u64, step: Step } => "go_on" bool;
@@ -119,6 +123,16 @@ peer_calls! {
     DEBUG "check_token" CheckToken(Box<IssuedToken>) => "token_ended" Option<ApiError>;
 }
 
+/// A host's part of a backup.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct HostBackup {
+    #[serde(flatten)]
+    pub(crate) request: muster_api::BackUp,
+    /// See [`Snapshot::run`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) run: Option<WallSeconds>,
+}
+
 /// Volumes of an app to restore on a host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HostRestore {
@@ -130,6 +144,16 @@ pub(crate) struct HostRestore {
     /// If other hosts also restore volumes of the app: the host that has started this, and the number of the restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) together: Option<(HostId, u64)>,
+    /// The revision that waits for this data, if the app is being restored as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) awaited_by: Option<muster_model::RevisionId>,
+}
+
+impl HostRestore {
+    /// Returns an order without volumes.
+    pub(crate) fn new(app: &AppName, host: String) -> Self {
+        Self { app: app.clone(), host, volumes: BTreeMap::new(), together: None, awaited_by: None }
+    }
 }
 
 #[cfg(test)]

@@ -97,6 +97,10 @@ impl Agent {
             Request::BackUp(call, reply) => {
                 reply(self.back_up_local(cluster, &call.0, false).await)
             }
+            Request::TestBackups(call, reply) => reply(self.test_apps(cluster, &call.0.apps).await),
+            Request::RestoreFiles(call, reply) => {
+                reply(self.restore_path(cluster, &call.order, &call.path).await)
+            }
             Request::ProbeWitness(call, reply) => reply(answer_probe(cluster, call).await),
             Request::TryRepository(_, reply) => {
                 reply(self.try_repository(cluster).await.map(|()| true))

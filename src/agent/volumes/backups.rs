@@ -1,21 +1,29 @@
-//! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what
-//! and when.
+//! Backs up apps with restic, and restores them. [`muster_logic::volumes::backups`] and [`muster_backups`] decide.
 //!
-//! `restic` runs the program in a container, `staging` stops services while their data is copied to temporary
-//! volumes, `save` backs up the volumes of this host, `restore` fetches their files and `swap` puts them in
-//! place, `images` does both for built images, `barriers` waits for other hosts, `task` follows the schedule, and
-//! `settings` stores the repository with its credentials.
+//! - Both directions: `restic` runs the program, `settings` stores the repository with its credentials, `images` handles
+//!   built images, `staging` copies folders, and `barriers` waits for other hosts.
+//! - Backups: `task` follows the schedule, `save` does this host's part with `hooks`, `capture` and `changes`, and
+//!   `verify` tests the results.
+//! - Restores: `restore` fetches volumes and `swap` puts them in place, `files` does so for single files, and `recovery`
+//!   and `revive` for whole apps.
 
 mod barriers;
+mod capture;
+mod changes;
 pub(crate) mod coordinator;
+mod files;
+mod hooks;
 mod images;
+mod recovery;
 mod restic;
 mod restore;
+mod revive;
 mod save;
 mod settings;
 pub(super) mod staging;
 pub(crate) mod swap;
 pub(crate) mod task;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -35,13 +43,17 @@ use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{
-    ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
-    HostBackupsView, Principal, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
-    VolumeBackups, VolumesRestored,
+    ApiError, AppsRestored, BackUp, BackedUp, BackupDownload, BackupPath, BackupSettingsView,
+    BackupsChecked, BackupsTested, ClusterBackups, FilesRestored, HostBackedUp, HostBackupsView,
+    Principal, RestoreApps, RestoreFiles, RestoreState, RestoreVolumes, ScheduleBackupTests,
+    SetBackups, StoredChanged, VolumeBackupView, VolumeBackups, VolumeContent, VolumesRestored,
 };
+use muster_backups::status;
 use muster_logic::core::{Core, Event};
 use muster_model::{HostBackups, Snapshot};
+use muster_storage::restic::listing::InnerPath;
 pub(crate) use muster_storage::temporary::original_of;
+use muster_views::preview::check_restored;
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -107,16 +119,105 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
-        let (what, dry_run) = (format!("restore {}", request.app), request.dry_run);
-        let restore =
-            move |cluster: Arc<Cluster>| async move { agent.restore_all(&cluster, request).await };
+        self.audited_restore(principal, request, false).await
+    }
+
+    async fn force_restore(
+        &self,
+        principal: &Principal,
+        request: RestoreVolumes,
+    ) -> Result<VolumesRestored, ApiError> {
+        self.audited_restore(principal, request, true).await
+    }
+
+    async fn restore_apps(
+        &self,
+        principal: &Principal,
+        request: RestoreApps,
+    ) -> Result<AppsRestored, ApiError> {
+        let (agent, cluster, by) = (self.clone(), self.cluster()?, principal.clone());
+        let (what, dry_run) = (muster_backups::recovery::command(&request), request.dry_run);
+        let restore = move |cluster: Arc<Cluster>| async move {
+            agent.recover_apps(&cluster, &by, request).await
+        };
         let result = run_detached(&cluster, restore).await;
         if !dry_run {
-            self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
+            let outcome = result.as_ref().map_err(ApiError::clone).and_then(|restored| {
+                let failed = restored.apps.iter().find(|app| app.state == RestoreState::Failed);
+                failed.map_or(Ok(()), |it| {
+                    Err(ApiError::cluster(format!("app `{}` was not restored", it.app)))
+                })
+            });
+            self.audit_change(&principal.by(), AuditChange::of(what), &outcome).await;
         }
         result
     }
+
+    async fn restore_files(
+        &self,
+        principal: &Principal,
+        request: RestoreFiles,
+    ) -> Result<FilesRestored, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let what = format!("restore {} {}", request.app, describe(&request.at)?);
+        let restore = move |cluster: Arc<Cluster>| async move {
+            agent.restore_in_place(&cluster, request).await
+        };
+        self.audited(principal, what, run_detached(&cluster, restore).await).await
+    }
+
+    async fn browse_backup(
+        &self,
+        principal: &Principal,
+        request: BackupPath,
+    ) -> Result<VolumeContent, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let what = format!("backup browse {}", describe(&request)?);
+        let list =
+            move |cluster: Arc<Cluster>| async move { agent.list_backup(&cluster, &request).await };
+        self.audited(principal, what, run_detached(&cluster, list).await).await
+    }
+
+    async fn download_backup(
+        &self,
+        principal: &Principal,
+        request: BackupPath,
+    ) -> Result<BackupDownload, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let what = format!("backup download {}", describe(&request)?);
+        let start = move |cluster: Arc<Cluster>| async move {
+            agent.start_download(&cluster, &request).await
+        };
+        let result = run_detached(&cluster, start).await;
+        let outcome = result.as_ref().map(|_| ()).map_err(ApiError::clone);
+        self.audited(principal, what, outcome).await.and(result)
+    }
+
+    async fn test_backups(
+        &self,
+        _: &Principal,
+        request: BackUp,
+    ) -> Result<BackupsTested, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let test =
+            move |cluster: Arc<Cluster>| async move { agent.test_all(&cluster, request).await };
+        run_detached(&cluster, test).await
+    }
+
+    async fn schedule_backup_tests(
+        &self,
+        principal: &Principal,
+        request: ScheduleBackupTests,
+    ) -> Result<BackupSettingsView, ApiError> {
+        let result = self.store_test_days(&*self.cluster()?, request.days).await;
+        self.audited(principal, format!("backup set --test-every {}", request.days), result).await
+    }
+}
+
+/// Describes a path for the audit log.
+fn describe(at: &BackupPath) -> Result<String, ApiError> {
+    let snapshot: String = at.snapshot.chars().take(8).collect();
+    Ok(format!("{snapshot}:/{}", InnerPath::parse(&at.path)?.as_str()))
 }
 
 /// Runs work in a task of its own, so that it is completed even if the client disconnects.
@@ -138,6 +239,24 @@ where
 }
 
 impl Agent {
+    async fn audited_restore(
+        &self,
+        principal: &Principal,
+        request: RestoreVolumes,
+        force: bool,
+    ) -> Result<VolumesRestored, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let (what, dry_run) = (format!("restore {}", request.app), request.dry_run);
+        let restore = move |cluster: Arc<Cluster>| async move {
+            agent.restore_all(&cluster, request, force).await
+        };
+        let result = run_detached(&cluster, restore).await;
+        if !dry_run {
+            self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
+        }
+        result
+    }
+
     /// Backs up volumes on all hosts.
     async fn back_up_all(
         &self,
@@ -146,14 +265,17 @@ impl Agent {
     ) -> Result<BackedUp, ApiError> {
         let apps = request.apps.clone();
         let query = move |core: &Core| {
-            apps.iter().try_for_each(|app| running(core.state(), app).map(|_| ()))?;
+            apps.iter().try_for_each(|app| check_restored(running(core.state(), app)?))?;
             read(core.state()).ok_or_else(settings::not_configured)
         };
         let settings = cluster.core.query(query).await??;
         // One error instead of one for each volume.
         Restic::with_settings(self, cluster, settings.clone()).open().await?;
-        let local = self.back_up_local(cluster, &request, false);
-        let call = calls::BackUp(request.clone());
+        let call = calls::BackUp(calls::HostBackup {
+            request: request.clone(),
+            run: Some(cluster.core.now().wall),
+        });
+        let local = self.back_up_local(cluster, &call.0, false);
         let (all, silent) = self.call_all(cluster, local, &call, COPY_TIMEOUT).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {
@@ -224,5 +346,10 @@ pub(crate) fn views(core: &Core) -> Vec<HostBackupsView> {
 /// Returns the settings, and the last backups of all hosts.
 pub(crate) fn overview(core: &Core) -> ClusterBackups {
     let settings = read(core.state()).map(|settings| settings::view(&settings));
-    ClusterBackups { settings, hosts: views(core) }
+    let view = core.view();
+    let (apps, settings_failure) = match settings {
+        Some(_) => (status::apps(&view), status::settings_failure(&view)),
+        None => Default::default(),
+    };
+    ClusterBackups { settings, hosts: views(core), apps, settings_failure }
 }

@@ -27,7 +27,7 @@ use muster_swarm::{RecvStream, SendStream};
 const DRAIN_INTERVAL: Duration = Duration::from_millis(25);
 
 /// One for the process, because inotify instances are scarce.
-static WATCHER: LazyLock<Option<Watcher>> = LazyLock::new(|| Watcher::new().ok());
+pub(super) static WATCHER: LazyLock<Option<Watcher>> = LazyLock::new(|| Watcher::new().ok());
 
 /// Collects the changes in volumes that other hosts copy, until the agent stops.
 #[expect(deprecated, reason = "the replacement is unsafe, and this descriptor is never closed")]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use super::FakeRecovery;
 use crate::{
     AdoptProject, Advice, ApiError, AttachRequest, ClusterEvent, CopyRequest, ExecRequest,
     FillVolume, Finding, ForwardRequest, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
@@ -99,6 +100,8 @@ pub struct FakeState {
     pub certificates: Vec<OwnCertificateView>,
     /// All requests to restore volumes, oldest first.
     pub restored_volumes: Vec<RestoreVolumes>,
+    /// What backups contain, and the requests to restore apps and files from them.
+    pub recovery: FakeRecovery,
     /// Whether a standby copy was promoted, which moves all replicas from the first host to the second.
     pub is_promoted: bool,
     /// Images that were pulled.

@@ -3,13 +3,16 @@
 
 use async_trait::async_trait;
 
+use super::recovery::{self, SAVED_AT, refusal};
 use super::{FakeBackend, HOSTS};
 use crate::{
-    ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
-    HostBackupsView, Principal, RestoreVolumes, RestoredVolume, SavedVolume, SetBackups,
-    SilentHost, StoredChanged, VolumeBackupView, VolumeBackups, VolumesRestored,
+    ApiError, AppsRestored, BackUp, BackedUp, BackupDownload, BackupPath, BackupSettingsView,
+    BackupsChecked, BackupsTested, ClusterBackups, FilesRestored, HostBackedUp, HostBackupsView,
+    Principal, RestoreApps, RestoreFiles, RestoreVolumes, RestoredVolume, SavedVolume,
+    ScheduleBackupTests, SetBackups, SilentHost, StoredChanged, VolumeBackupView, VolumeBackups,
+    VolumeContent, VolumesRestored,
 };
-use muster_model::{NotBackedUp, RESTIC_IMAGE, Snapshot, WallSeconds};
+use muster_model::{NotBackedUp, RESTIC_IMAGE, Snapshot, TEST_DAYS, WallSeconds};
 
 const VOLUME: &str = "shop_data";
 const FAILURE: &str = "the disk is full";
@@ -23,11 +26,25 @@ fn snapshot(id: &str, at: u64) -> Snapshot {
         apps: ["shop".into()].into(),
         size: Some(5_000_000),
         path: format!("/{VOLUME}"),
-        cluster: String::new(),
+        files: Some(120),
+        ..Snapshot::default()
     }
 }
 
-fn view(settings: &SetBackups) -> BackupSettingsView {
+pub(super) fn restored_volume(id: &str) -> RestoredVolume {
+    RestoredVolume {
+        volume: VOLUME.to_owned(),
+        host: HOSTS[0].to_owned(),
+        snapshot: snapshot(id, SAVED_AT),
+        replaces: true,
+        sets_aside: true,
+        earlier: vec![snapshot("aaaa1111", 1_789_000_000)],
+        doubt: None,
+        failure: None,
+    }
+}
+
+fn view(settings: &SetBackups, test_days: Option<u32>) -> BackupSettingsView {
     let unreachable = SilentHost {
         host: HOSTS[1].to_owned(),
         reason: "cannot reach the repository server: connection refused".to_owned(),
@@ -37,18 +54,50 @@ fn view(settings: &SetBackups) -> BackupSettingsView {
         schedule: settings.schedule.clone(),
         keep: settings.keep.unwrap_or_default(),
         image: settings.image.clone().unwrap_or_else(|| RESTIC_IMAGE.to_owned()),
+        test_days: test_days.unwrap_or(TEST_DAYS),
         unreachable_from: Vec::from_iter(
             settings.repository.contains("://").then_some(unreachable),
         ),
     }
 }
 
+fn no_repository() -> ApiError {
+    ApiError::user("no backup repository is configured")
+}
+
 impl FakeBackend {
     fn require_settings(&self) -> Result<(), ApiError> {
-        match &self.require_cluster()?.backups {
-            Some(_) => Ok(()),
-            None => Err(ApiError::user("no backup repository is configured")),
+        self.require_cluster()?.backups.as_ref().map(drop).ok_or_else(no_repository)
+    }
+
+    fn replace_volumes(
+        &self,
+        principal: &Principal,
+        request: RestoreVolumes,
+        force: bool,
+    ) -> Result<VolumesRestored, ApiError> {
+        self.require_settings()?;
+        let mut state = self.state();
+        state.app(&request.app.as_str().into())?;
+        let doubt = state.recovery.doubt.clone();
+        let is_doubtful = doubt.is_some() && request.at.is_none();
+        let problems = [
+            is_doubtful.then(|| format!("the newest backup of volume `{VOLUME}` is doubtful")),
+            state.recovery.lacks_backup.then(|| "volume `shop_cache` has no backup".to_owned()),
+        ];
+        let problems =
+            Vec::from_iter(problems.into_iter().flatten().filter(|_| !force).map(refusal));
+        let id = request.at.as_deref().unwrap_or("bbbb2222");
+        let volumes = vec![RestoredVolume { doubt, ..restored_volume(id) }];
+        if !request.dry_run {
+            if let Some(problem) = problems.first() {
+                return Err(ApiError::user(&problem.message));
+            }
+            state.askers.push(principal.clone());
+            state.restored_volumes.push(request);
+            state.restart_apps();
         }
+        Ok(VolumesRestored { volumes, without: ["shop_cache".to_owned()].into(), problems })
     }
 }
 
@@ -60,9 +109,9 @@ impl VolumeBackups for FakeBackend {
             let volume = VolumeBackupView {
                 volume: VOLUME.to_owned(),
                 apps: ["shop".into()].into(),
-                last: failure.is_none().then_some(1_790_000_000),
+                last: failure.is_none().then_some(SAVED_AT),
                 failure: failure.map(str::to_owned),
-                failed: failure.map(|_| 1_790_000_000),
+                failed: failure.map(|_| SAVED_AT),
             };
             HostBackupsView {
                 host: (*host).to_owned(),
@@ -70,12 +119,20 @@ impl VolumeBackups for FakeBackend {
                 ..HostBackupsView::default()
             }
         });
-        Ok(ClusterBackups { settings: state.backups.as_ref().map(view), hosts: hosts.collect() })
+        Ok(ClusterBackups {
+            settings: state
+                .backups
+                .as_ref()
+                .map(|settings| view(settings, state.recovery.test_days)),
+            hosts: hosts.collect(),
+            apps: state.recovery.views.clone(),
+            settings_failure: state.recovery.settings_failure.clone(),
+        })
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
         self.require_settings()?;
-        Ok(vec![snapshot("aaaa1111", 1_789_000_000), snapshot("bbbb2222", 1_790_000_000)])
+        Ok(vec![snapshot("aaaa1111", 1_789_000_000), snapshot("bbbb2222", SAVED_AT)])
     }
 
     async fn set_backups(
@@ -83,7 +140,8 @@ impl VolumeBackups for FakeBackend {
         principal: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
-        Ok(view(self.record_change(principal)?.backups.insert(request)))
+        let state = &mut *self.record_change(principal)?;
+        Ok(view(state.backups.insert(request), state.recovery.test_days))
     }
 
     async fn unset_backups(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
@@ -95,6 +153,7 @@ impl VolumeBackups for FakeBackend {
     async fn back_up(&self, principal: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
         self.require_settings()?;
         self.state().askers.push(principal.clone());
+        let mut definitions = self.state().recovery.definitions.clone();
         // Only the backup of all apps includes the host that fails.
         let n = if request.apps.is_empty() { 2 } else { 1 };
         let hosts = HOSTS.iter().take(n).zip([None, Some(FAILURE)]).map(|(host, failure)| {
@@ -115,6 +174,7 @@ impl VolumeBackups for FakeBackend {
                 host: (*host).to_owned(),
                 volumes: vec![volume],
                 left_out: [left_out].into(),
+                definitions: std::mem::take(&mut definitions),
             }
         });
         Ok(BackedUp { hosts: hosts.collect(), silent: Vec::new() })
@@ -122,7 +182,7 @@ impl VolumeBackups for FakeBackend {
 
     async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
         self.require_settings()?;
-        Ok(BackupsChecked { snapshots: 2, restored: Some(snapshot("bbbb2222", 1_790_000_000)) })
+        Ok(BackupsChecked { snapshots: 2, restored: Some(snapshot("bbbb2222", SAVED_AT)) })
     }
 
     async fn restore_volumes(
@@ -130,22 +190,76 @@ impl VolumeBackups for FakeBackend {
         principal: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
+        self.replace_volumes(principal, request, false)
+    }
+
+    async fn force_restore(
+        &self,
+        principal: &Principal,
+        request: RestoreVolumes,
+    ) -> Result<VolumesRestored, ApiError> {
+        self.state().recovery.n_forced += 1;
+        self.replace_volumes(principal, request, true)
+    }
+
+    async fn restore_apps(
+        &self,
+        _: &Principal,
+        request: RestoreApps,
+    ) -> Result<AppsRestored, ApiError> {
         self.require_settings()?;
-        let id = request.at.clone().unwrap_or_else(|| "bbbb2222".to_owned());
-        if !request.dry_run {
-            let mut state = self.state();
-            state.askers.push(principal.clone());
-            state.restored_volumes.push(request);
-            state.restart_apps();
-        }
-        let volume = RestoredVolume {
-            volume: VOLUME.to_owned(),
-            host: HOSTS[0].to_owned(),
-            snapshot: snapshot(&id, 1_790_000_000),
-            replaces: true,
-            sets_aside: true,
-            failure: None,
-        };
-        Ok(VolumesRestored { volumes: vec![volume], without: ["shop_cache".to_owned()].into() })
+        recovery::restore_apps(&mut self.state(), request)
+    }
+
+    async fn restore_files(
+        &self,
+        principal: &Principal,
+        request: RestoreFiles,
+    ) -> Result<FilesRestored, ApiError> {
+        let mut state = self.record_change(principal)?;
+        state.recovery.restored_files.push(request);
+        state.restart_apps();
+        let set_aside = Some(format!("{VOLUME}.old-20260921-141320"));
+        Ok(FilesRestored { volume: VOLUME.to_owned(), host: HOSTS[0].to_owned(), set_aside })
+    }
+
+    async fn browse_backup(
+        &self,
+        _: &Principal,
+        request: BackupPath,
+    ) -> Result<VolumeContent, ApiError> {
+        self.require_settings()?;
+        recovery::browse(&request.path)
+    }
+
+    async fn download_backup(
+        &self,
+        _: &Principal,
+        request: BackupPath,
+    ) -> Result<BackupDownload, ApiError> {
+        self.require_settings()?;
+        recovery::download(&mut self.state().recovery, request)
+    }
+
+    async fn test_backups(
+        &self,
+        _: &Principal,
+        request: BackUp,
+    ) -> Result<BackupsTested, ApiError> {
+        self.require_settings()?;
+        let mut tests = self.state().recovery.tests.clone();
+        tests.retain(|test| request.apps.is_empty() || !test.apps.is_disjoint(&request.apps));
+        Ok(BackupsTested { tests, silent: Vec::new() })
+    }
+
+    async fn schedule_backup_tests(
+        &self,
+        principal: &Principal,
+        request: ScheduleBackupTests,
+    ) -> Result<BackupSettingsView, ApiError> {
+        let state = &mut *self.record_change(principal)?;
+        let settings = state.backups.as_ref().ok_or_else(no_repository)?;
+        state.recovery.test_days = Some(request.days);
+        Ok(view(settings, state.recovery.test_days))
     }
 }

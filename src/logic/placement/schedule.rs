@@ -272,7 +272,7 @@ pub(crate) fn meets_constraints(
 }
 
 /// Evaluates a constraint in Docker Swarm's syntax with `node.*` attributes.
-fn meets_constraint(constraint: &Constraint, host: &HostId, view: &HostView<'_>) -> bool {
+pub fn meets_constraint(constraint: &Constraint, host: &HostId, view: &HostView<'_>) -> bool {
     let value = attribute(&constraint.attribute, host, view).unwrap_or_default();
     let is_equal = if constraint.attribute == ARCHITECTURE {
         let wanted = Architecture::new(&constraint.value);

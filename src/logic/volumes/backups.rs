@@ -1,8 +1,11 @@
-//! Decides which volumes of this host are backed up, which of them together, and whether services stop for it.
-//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`]
-//! selects the built images to include. Copies nothing.
+//! Decides which volumes of this host are backed up, which of them together, and whether services pause or stop for it.
+//! [`coverage`] says what is left out, [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`]
+//! coordinates hosts, and [`images`] selects the built images to include. Copies nothing.
 
+mod connected;
+pub mod coverage;
 pub mod images;
+mod locations;
 mod per_replica;
 mod places;
 pub mod restore;
@@ -12,17 +15,22 @@ pub mod together;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::connected::connected_groups;
+pub(crate) use self::coverage::skip_reason;
+use self::coverage::{Gap, describe, has_no_local_data};
 use self::per_replica::replica_volumes;
-use super::folders::{self, DISAPPEARED, ON_FILE_SERVER, SPECIAL_FILE};
+use super::folders;
 use super::handover::is_in_transit;
-use super::protection::is_host_path;
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Deployment, Generation, Hook, Intent, MountSource, NotBackedUp, Phase,
-    Plan, Reach, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec,
-    is_within, placeholders,
+    Plan, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec, is_within,
+    placeholders,
 };
+
+const BLOCKED_HINT: &str =
+    "mount a plain folder, or leave it out with `muster volume protect --exclude`";
 
 /// The volumes to back up, and data of the same apps that is left out.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,7 +43,7 @@ pub struct Work {
     pub refused: Vec<(Source, String)>,
 }
 
-/// Volumes that are backed up together, because a service that is stopped or runs commands uses all of them.
+/// Volumes that are backed up together, because they belong to one app, or one service uses all of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Group {
     /// The volumes.
@@ -44,7 +52,7 @@ pub struct Group {
     pub callers: Vec<Caller>,
     /// A program that writes to one of the volumes and runs to its end. The backup waits for it.
     pub busy: Option<ReplicaId>,
-    /// Replicas with volumes of their own that stop for the backup, at the same time as those on other hosts.
+    /// Replicas with volumes of their own that pause or stop for the backup, at the same time as those on other hosts.
     pub members: BTreeSet<ReplicaId>,
 }
 
@@ -59,10 +67,19 @@ pub struct Source {
     pub exclude: BTreeSet<String>,
     /// Whether the services that write to it are stopped while it is copied.
     pub stops: bool,
+    /// Whether they are paused instead.
+    pub pauses: bool,
     /// Names of containers that only read it, and continue to run.
     pub readers: BTreeSet<String>,
     /// Whether its current data is on the way to or from this host, so that its backup has to fail.
     pub in_transit: bool,
+}
+
+impl Source {
+    /// Returns true if it is copied at one moment, instead of being uploaded while it is in use.
+    pub fn is_captured(&self) -> bool {
+        self.stops || self.pauses
+    }
 }
 
 /// A replica that runs commands for the backup.
@@ -84,7 +101,8 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
     let mut finder = Finder { blocked: blocked.unwrap_or_default(), ..Finder::default() };
     for (app, plan) in &view.plans {
         let revision = view.state.winner(app).filter(|revision| revision.intent == Intent::Run);
-        if let Some(revision) = revision {
+        if let Some(revision) = revision.filter(|revision| revision.unfinished_restore().is_none())
+        {
             finder.visit_app(view, plan, revision);
         }
     }
@@ -96,35 +114,37 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
     work
 }
 
-/// Returns why a volume cannot be backed up.
-pub(crate) fn skip_reason(spec: &VolumeSpec) -> Option<&'static str> {
-    let is_plain = spec.driver.as_deref().is_none_or(|driver| driver == "local")
-        && spec.driver_opts.is_empty();
-    match spec.reach() {
-        Reach::Everywhere => Some("it is on a file server"),
-        Reach::Memory => Some("it is in memory"),
-        Reach::Host if !is_plain => Some("it has a driver or driver options"),
-        Reach::Host => None,
-    }
-}
-
 /// A volume with everything that is known about its use on this host.
 #[derive(Default)]
 struct VolumeUse {
     apps: BTreeSet<AppName>,
     rules: VolumeRules,
-    /// Whether a service writes to it that can be stopped.
-    is_written: bool,
-    /// Whether one of these is to be stopped, unless the rules of the volume say otherwise.
-    stops: bool,
+    /// What the most demanding service that writes to it needs; `None` without one.
+    writers: Option<Quiesce>,
     readers: BTreeSet<String>,
     busy: Option<ReplicaId>,
     members: BTreeSet<ReplicaId>,
+    /// Why it cannot be backed up, with the remedy.
+    refusal: Option<String>,
+}
+
+/// What happens to the writers of a volume while it is copied.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Quiesce {
+    Nothing,
+    Pause,
+    Stop,
+}
+
+impl Quiesce {
+    fn of(stop: Option<bool>, by_default: Self) -> Self {
+        stop.map_or(by_default, |stop| if stop { Self::Stop } else { Self::Nothing })
+    }
 }
 
 impl VolumeUse {
-    fn needs_stop(&self) -> bool {
-        self.is_written && self.rules.stop.unwrap_or(self.stops)
+    fn quiesce(&self) -> Quiesce {
+        self.writers.map_or(Quiesce::Nothing, |writers| Quiesce::of(self.rules.stop, writers))
     }
 }
 
@@ -146,10 +166,8 @@ impl Finder {
     fn visit_app(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
         // Volumes of jobs and of services without replicas.
         let is_local = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
-        let is_folder = |spec: &&VolumeSpec| {
-            spec.bound_path().is_some_and(|path| revision.data.folder_of(&path).is_some())
-        };
-        let volumes = revision.volumes.values().filter(|spec| is_local(spec) && !is_folder(spec));
+        let volumes =
+            revision.volumes.values().filter(|spec| is_local(spec) && spec.bound_path().is_none());
         let paths = folders::mounted(revision)
             .into_iter()
             .filter(|path| folders::host_of(revision, plan, path) == view.me);
@@ -203,7 +221,7 @@ impl Finder {
         let values = revision.volume_values(replica, deployment, local_host);
         let (mut used, mut written) = (BTreeSet::new(), BTreeSet::new());
         let mut own = BTreeSet::new();
-        let mounted = self.mounted(current, revision, deployment).into_iter();
+        let mounted = self.mounted(view, current, revision, deployment).into_iter();
         for (spec, writes) in mounted.chain(anonymous.iter().map(|spec| (spec, true))) {
             let is_own =
                 deployment.replicas != Replicas::Global && !placeholders(&spec.name).is_empty();
@@ -219,8 +237,8 @@ impl Finder {
                 found.readers.extend(status.and_then(|status| status.container.clone()));
             } else if is_active {
                 written.insert(spec.name.clone());
-                found.is_written = true;
-                found.stops |= rules.volumes.stop.unwrap_or(rules.before.is_empty());
+                let usual = if rules.before.is_empty() { Quiesce::Pause } else { Quiesce::Nothing };
+                found.writers = found.writers.max(Some(Quiesce::of(rules.volumes.stop, usual)));
                 if is_own {
                     found.members.insert(replica.clone());
                     own.insert(spec.name.clone());
@@ -253,6 +271,7 @@ impl Finder {
     /// Returns the volumes and managed folders that a deployment mounts, and whether it can write to them.
     fn mounted<'r>(
         &mut self,
+        view: &ClusterView<'_>,
         current: &'r SealedRevision,
         revision: &'r SealedRevision,
         deployment: &Deployment,
@@ -263,13 +282,10 @@ impl Finder {
             let folder = path.as_ref().and_then(|path| current.data.folder_of(path));
             let spec = match (folder, path, &mount.source) {
                 (Some(folder), ..) => Some(&current.data.managed[folder].spec),
-                (None, Some(path), _) if !mount.read_only && !is_host_path(&path) => {
-                    let reason = if deployment.placement.shared.contains_key(&path) {
-                        "it is on a file server"
-                    } else {
-                        "it is not included; see `muster volume protect --help`"
-                    };
-                    self.exclude(&current.app, format!("`{path}`"), reason);
+                (None, Some(path), _) if !mount.read_only => {
+                    if let Some(gap) = coverage::of_path(view, current, deployment, &path) {
+                        self.leave_out(&current.app, &path, &gap);
+                    }
                     None
                 }
                 (None, None, MountSource::Volume { name, .. }) => revision.volumes.get(name),
@@ -284,16 +300,13 @@ impl Finder {
 
     /// Returns the entry of a volume, or `None` if it cannot be backed up.
     fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut VolumeUse> {
-        let has_no_local_data = |reason: &&String| {
-            [DISAPPEARED, ON_FILE_SERVER, SPECIAL_FILE].contains(&reason.as_str())
-        };
-        if let Some(reason) = self.blocked.get(&spec.name).filter(has_no_local_data) {
-            self.exclude(app, format!("`{}`", spec.name), &format!("it {reason}"));
+        if let Some(reason) = self.blocked.get(&spec.name).filter(|it| has_no_local_data(it)) {
+            self.exclude(app, describe(&spec.name), &format!("it {reason}"));
             return None;
         }
-        if let Some(reason) = skip_reason(spec) {
-            self.exclude(app, format!("volume `{}`", spec.name), reason);
-            return None;
+        if let Some(gap) = coverage::of_volume(spec) {
+            self.leave_out(app, &spec.name, &gap);
+            gap.remedy.as_ref()?;
         }
         let found = self.volumes.entry(spec.name.clone()).or_default();
         found.apps.insert(app.clone());
@@ -303,12 +316,37 @@ impl Finder {
         Some(found)
     }
 
+    /// Lists data that is not backed up. It counts as a failure until a user has decided about it.
+    fn leave_out(&mut self, app: &AppName, name: &str, Gap { reason, remedy }: &Gap) {
+        self.exclude(app, describe(name), reason);
+        if let Some(remedy) = remedy {
+            let found = self.volumes.entry(name.to_owned()).or_default();
+            found.apps.insert(app.clone());
+            found.refusal = Some(format!("{reason}; {remedy}"));
+        }
+    }
+
+    /// Lists what `x-backup` leaves out.
+    fn list_exclusions(&mut self) {
+        for (name, VolumeUse { apps, rules, refusal, .. }) in &self.volumes {
+            let patterns = rules.exclude.iter().map(|one| format!("`{one}` in {}", describe(name)));
+            let all = if rules.skip { vec![describe(name)] } else { patterns.collect() };
+            for app in apps.iter().filter(|_| refusal.is_none()) {
+                self.excluded.extend(all.iter().map(|data| NotBackedUp {
+                    app: app.clone(),
+                    data: data.clone(),
+                    reason: coverage::EXCLUDED.to_owned(),
+                }));
+            }
+        }
+    }
+
     fn exclude(&mut self, app: &AppName, data: String, reason: &str) {
         let reason = reason.to_owned();
         self.excluded.insert(NotBackedUp { app: app.clone(), data, reason });
     }
 
-    /// Groups each app's volumes that need a stop, so that their backups are consistent. Skips missing and moving volumes,
+    /// Groups each app's volumes that are captured, so that their backups are consistent. Skips missing and moving volumes,
     /// which would fail the group, and per-replica volumes, which are coordinated across hosts.
     fn tie_apps(&mut self, view: &ClusterView<'_>) {
         let missing = view.hosts.get(view.me).map(|host| &host.facts.missing_data);
@@ -317,7 +355,7 @@ impl Finder {
         for (name, found) in &self.volumes {
             let fails =
                 missing.iter().any(|path| is_within(path, name)) || is_in_transit(view, name);
-            if found.needs_stop() && found.members.is_empty() && !fails {
+            if found.quiesce() != Quiesce::Nothing && found.members.is_empty() && !fails {
                 found
                     .apps
                     .iter()
@@ -329,18 +367,19 @@ impl Finder {
 
     fn finish(mut self, apps: &BTreeSet<AppName>) -> Work {
         let is_asked = |app: &AppName| apps.is_empty() || apps.contains(app);
+        self.list_exclusions();
         self.excluded.retain(|up| is_asked(&up.app));
         self.volumes.retain(|_, found| !found.rules.skip && found.apps.iter().any(is_asked));
-        let refused = self.blocked.iter().filter_map(|(name, reason)| {
-            let apps = self.volumes.remove(name)?.apps;
-            let remedy =
-                "mount a plain folder, or leave it out with `muster volume protect --exclude`";
-            Some((
-                Source { name: name.clone(), apps, ..Source::default() },
-                format!("it {reason}; {remedy}"),
-            ))
+        let mut refused = Vec::new();
+        self.volumes.retain(|name, found| {
+            let blocked =
+                self.blocked.get(name).map(|reason| format!("it {reason}; {BLOCKED_HINT}"));
+            let Some(reason) = found.refusal.take().or(blocked) else { return true };
+            let source =
+                Source { name: name.clone(), apps: found.apps.clone(), ..Source::default() };
+            refused.push((source, reason));
+            false
         });
-        let refused = refused.collect();
         self.groups.extend(std::mem::take(&mut self.per_replica).into_values());
         let groups = connected_groups(self.volumes.keys(), &self.groups).into_iter();
         let groups = groups.map(|names| {
@@ -351,12 +390,14 @@ impl Finder {
                 let Some(found) = self.volumes.get(&name) else { continue };
                 let may_stop = found.rules.stop != Some(false);
                 group.busy = group.busy.or_else(|| found.busy.clone().filter(|_| may_stop));
-                let stops = found.needs_stop();
-                group.members.extend(found.members.iter().filter(|_| stops).cloned());
+                let quiesce = found.quiesce();
+                let members = found.members.iter().filter(|_| quiesce != Quiesce::Nothing);
+                group.members.extend(members.cloned());
                 group.volumes.push(Source {
                     apps: found.apps.clone(),
                     exclude: found.rules.exclude.iter().cloned().collect(),
-                    stops,
+                    stops: quiesce == Quiesce::Stop,
+                    pauses: quiesce == Quiesce::Pause,
                     readers: found.readers.clone(),
                     in_transit: false,
                     name,
@@ -372,23 +413,6 @@ impl Finder {
         });
         Work { groups, left_out: self.excluded, refused }
     }
-}
-
-/// Groups names that are tied to each other, directly or through others.
-fn connected_groups<'n>(
-    names: impl Iterator<Item = &'n String>,
-    ties: &[BTreeSet<String>],
-) -> Vec<BTreeSet<String>> {
-    let mut groups: Vec<BTreeSet<String>> = names.map(|name| [name.clone()].into()).collect();
-    for tie in ties {
-        let (tied, others): (Vec<_>, Vec<_>) =
-            groups.into_iter().partition(|group| !group.is_disjoint(tie));
-        groups = others;
-        let tied: BTreeSet<String> = tied.into_iter().flatten().collect();
-        groups.extend((!tied.is_empty()).then_some(tied));
-    }
-    groups.sort();
-    groups
 }
 
 #[cfg(test)]

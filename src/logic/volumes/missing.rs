@@ -6,18 +6,15 @@ use std::collections::BTreeMap;
 use super::backups::skip_reason;
 use super::folders::has_single_replica;
 use super::handover::{is_in_transit, moved_to};
-use super::protection::is_host_path;
+use super::protection::is_disposable;
 use super::standby::Group;
 use super::{last_run, planned_revision};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Cause, DataLoss, Deployment, HostId, Intent, MountSource, Revision,
-    SealedRevision, is_path_name, is_within,
+    SealedRevision,
 };
-
-/// Folders that the system cleans out.
-const TEMPORARY_TREES: [&str; 2] = ["/tmp", "/var/tmp"];
 
 /// The apps that have used some data, each with the sequence of its revision at the time.
 pub type Users = BTreeMap<AppName, u64>;
@@ -99,13 +96,6 @@ fn add_needs(view: &ClusterView<'_>, assignment: &Assignment, all: &mut BTreeMap
             }
         }
     }
-}
-
-/// Returns true for a path of the system, and for a temporary one outside the project folder.
-fn is_disposable(revision: &Revision, name: &str) -> bool {
-    let is_in_project = revision.data.folder.as_ref().is_some_and(|folder| is_within(name, folder));
-    let is_temporary = TEMPORARY_TREES.iter().any(|tree| is_within(name, tree)) && !is_in_project;
-    is_path_name(name) && (is_host_path(name) || is_temporary)
 }
 
 /// Returns true for a volume whose files are only there while a container mounts it.

@@ -16,7 +16,8 @@ mod units;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::merge::Merger;
-pub use self::paths::is_host_path;
+pub(crate) use self::paths::choice;
+pub use self::paths::{is_disposable, is_host_path};
 use self::sets::Draft;
 pub(crate) use self::sets::choice_command;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
@@ -202,6 +203,7 @@ impl Survey {
             && view.state.conflicts(app).is_empty()
             && !is_updating
             && plan.active_snapshot().is_none()
+            && winner.unfinished_restore().is_none()
             && self.of_app(app).all(is_steady)
     }
 }

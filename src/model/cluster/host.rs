@@ -123,6 +123,9 @@ pub struct HostFacts {
     /// Whether it moves data by the protocol in [`HostMoves`](crate::HostMoves).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub commits_moves: bool,
+    /// Whether it saves the definitions of apps in backups, and restores apps from them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub saves_apps: bool,
     /// Whether it supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
@@ -258,6 +261,7 @@ impl HostFacts {
             manages_folders: true,
             merges_data: true,
             commits_moves: true,
+            saves_apps: true,
             takes_snapshots: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),

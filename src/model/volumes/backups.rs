@@ -6,10 +6,20 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Fired, Schedule, WallSeconds};
+use crate::{AppName, Fired, Intent, Revision, Schedule, WallSeconds, is_path_name};
 
 /// Default image with restic.
 pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
+/// Default number of days between two test restores of a volume.
+pub const TEST_DAYS: u32 = 30;
+/// The name under which the cluster's settings are saved. No volume can have it.
+pub const SETTINGS_SNAPSHOT: &str = "muster.backup/settings";
+/// Start of the command of a revision that comes from a backup.
+pub const RESTORE_COMMAND: &str = "restore ";
+/// End of that command while the app's data has not been restored yet.
+pub const AWAITS_RESTORE_SUFFIX: &str = " (waiting for data)";
+/// Follows the name of an app in the name under which its definition is saved.
+const DEFINITION_SUFFIX: &str = "/definition";
 /// Backends that restic supports in its own image, apart from folders.
 const BACKENDS: [&str; 7] = ["azure", "b2", "gs", "rest", "s3", "sftp", "swift"];
 
@@ -48,6 +58,9 @@ pub struct BackupSettings {
     pub keep: Retention,
     /// Image with restic.
     pub image: String,
+    /// Days between two test restores of a volume, or 0 for none. `None` means [`TEST_DAYS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test_days: Option<u32>,
 }
 
 impl fmt::Debug for BackupSettings {
@@ -230,6 +243,23 @@ pub struct HostBackups {
     /// The last backups of its volumes, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeBackup>,
+    /// The same for the definitions of apps and the cluster's settings, if it is this host that saves them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub definitions: BTreeMap<String, VolumeBackup>,
+    /// Its last test restores, by the same names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tests: BTreeMap<String, RestoreTest>,
+}
+
+/// The last test restores of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RestoreTest {
+    /// Time of the last one that passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passed: Option<WallSeconds>,
+    /// Time and reason of the last one, if it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<(WallSeconds, String)>,
 }
 
 /// The last backups of a volume.
@@ -264,7 +294,7 @@ pub struct NotBackedUp {
 }
 
 /// A snapshot of a volume in the repository.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
     /// Its id.
     pub id: String,
@@ -284,6 +314,45 @@ pub struct Snapshot {
     /// Id of the cluster that has made it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
+    /// Number of its files, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    /// When the backup began that it is part of. All hosts use the same value. Older versions set none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<WallSeconds>,
+    /// Id of the data, if it started out empty on that host. A new id means that the data has started over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// Id of the cluster from whose backups the one that has made it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predecessor: Option<String>,
+}
+
+impl Snapshot {
+    /// Returns the app, if this is its definition.
+    pub fn defines(&self) -> Option<AppName> {
+        let app = self.volume.strip_suffix(DEFINITION_SUFFIX);
+        app.filter(|app| !is_path_name(app)).map(AppName::new)
+    }
+
+    /// Returns true unless it is the definition of an app, or the cluster's settings.
+    pub fn is_data(&self) -> bool {
+        self.defines().is_none() && self.volume != SETTINGS_SNAPSHOT
+    }
+}
+
+/// Returns the name under which the definition of an app is saved. No volume can have it.
+pub fn definition_name(app: &AppName) -> String {
+    format!("{app}{DEFINITION_SUFFIX}")
+}
+
+impl Revision {
+    /// Returns the command that continues a restore, if this revision only places the app so that its data can be
+    /// restored. All its services are stopped, and it accepts no change except its removal.
+    pub fn unfinished_restore(&self) -> Option<&str> {
+        let command = self.origin.command.strip_suffix(AWAITS_RESTORE_SUFFIX);
+        command.filter(|command| command.starts_with(RESTORE_COMMAND) && self.intent == Intent::Run)
+    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,9 @@ use crate::{
 /// Command of revisions that only apply [`Protection`] to an app.
 pub const PROTECT_COMMAND: &str = "volume protect";
 
+/// Prefix for the keys of volumes that replace anonymous ones.
+pub const ANONYMOUS_PREFIX: &str = "anonymous:";
+
 /// The cluster's settings from `muster volume protect`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Protection {
@@ -128,6 +131,11 @@ impl Revision {
 /// Returns true if a name stands for a folder or file rather than a Docker volume.
 pub fn is_path_name(name: &str) -> bool {
     name.starts_with('/')
+}
+
+/// Returns the service, if this is the key of an anonymous volume.
+pub fn anonymous_service(key: &str) -> Option<&str> {
+    Some(key.strip_prefix(ANONYMOUS_PREFIX)?.split_once('/')?.0)
 }
 
 /// Returns the key under which an app lists a volume that it does not own.

@@ -7,6 +7,8 @@ use muster_model::{BackupSettings, FileSpec};
 
 /// Variables for restic, which a shell reads.
 pub const ENV_FILE: &str = "/run/secrets/restic";
+/// The standard input of a call.
+pub const INPUT_FILE: &str = "/run/secrets/restic-input";
 /// Certificate of the server's CA.
 const CA_FILE: &str = "/run/secrets/restic-ca.pem";
 /// Certificate and private key for the server.
@@ -25,9 +27,9 @@ errors=/proc/$PPID/fd/2
 exec ssh "$@"
 "#;
 
-/// Returns the files that restic needs in its container.
-pub fn files(settings: &BackupSettings) -> Vec<FileSpec> {
-    let file = |target: &str, content: &str| FileSpec {
+/// Returns a file that only exists in memory.
+pub fn secret_file(target: &str, content: &str) -> FileSpec {
+    FileSpec {
         target: target.to_owned(),
         content: BASE64.encode(content.as_bytes()),
         uid: 0,
@@ -36,7 +38,11 @@ pub fn files(settings: &BackupSettings) -> Vec<FileSpec> {
         secret: true,
         external: None,
         mount: None,
-    };
+    }
+}
+
+/// Returns the files that restic needs in its container.
+pub fn files(settings: &BackupSettings) -> Vec<FileSpec> {
     let BackupSettings { ca_certificate, client_certificate, ssh_key, known_hosts, .. } = settings;
     let provided = [
         ("RESTIC_CACERT", CA_FILE, ca_certificate),
@@ -54,18 +60,18 @@ pub fn files(settings: &BackupSettings) -> Vec<FileSpec> {
         let value = value.replace('\'', r"'\''");
         format!("export {name}='{value}'\n")
     });
-    let mut files = vec![file(ENV_FILE, &lines.collect::<String>())];
-    files.extend(provided.map(|(_, path, text)| file(path, text)));
+    let mut files = vec![secret_file(ENV_FILE, &lines.collect::<String>())];
+    files.extend(provided.map(|(_, path, text)| secret_file(path, text)));
     if settings.is_sftp() {
-        files.push(file("/root/.ssh/config", &ssh_config(settings)));
+        files.push(secret_file("/root/.ssh/config", &ssh_config(settings)));
         // OpenSSH reads no key without its last line end.
         let whole = |text: &str| format!("{}\n", text.replace('\r', "").trim_end());
-        files.extend(ssh_key.iter().map(|key| file(SSH_KEY_FILE, &whole(key))));
-        files.extend(known_hosts.iter().map(|keys| file(KNOWN_HOSTS, &whole(keys))));
+        files.extend(ssh_key.iter().map(|key| secret_file(SSH_KEY_FILE, &whole(key))));
+        files.extend(known_hosts.iter().map(|keys| secret_file(KNOWN_HOSTS, &whole(keys))));
         files.push(FileSpec {
             mode: 0o755,
             secret: false,
-            ..file("/usr/local/sbin/ssh", SSH_WRAPPER)
+            ..secret_file("/usr/local/sbin/ssh", SSH_WRAPPER)
         });
     }
     files

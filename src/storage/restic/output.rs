@@ -238,6 +238,7 @@ struct ListedSnapshot {
 #[derive(Deserialize)]
 struct Size {
     total_bytes_processed: Option<u64>,
+    total_files_processed: Option<u64>,
 }
 
 /// Reads the output of `snapshots --json`. Ignores snapshots of other programs.
@@ -267,6 +268,10 @@ pub fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
             cluster: tagged("cluster=").pop().unwrap_or_default(),
             host: snapshot.hostname.clone(),
             id: snapshot.id.clone(),
+            files: snapshot.summary.as_ref().and_then(|summary| summary.total_files_processed),
+            run: tagged("run=").pop().and_then(|run| run.parse().ok()).map(WallSeconds),
+            origin: tagged("origin=").pop(),
+            predecessor: tagged("predecessor=").pop(),
         })
     };
     let mut all: Vec<Snapshot> = listed.unwrap_or_default().into_iter().filter_map(one).collect();

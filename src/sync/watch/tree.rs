@@ -101,6 +101,12 @@ impl Tree {
         self.events.inbox(self.id, |inbox| inbox.changed.extend(paths)).ok();
     }
 
+    /// Returns true if other readers are left.
+    pub(super) fn remove_reader(&mut self, reader: &str) -> bool {
+        self.readers.remove(reader);
+        !self.readers.is_empty()
+    }
+
     /// Logs the changes until now, and returns those after a cursor. After an error, the tree must be dropped.
     pub(super) fn checkpoint(
         &mut self,

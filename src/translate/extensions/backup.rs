@@ -39,8 +39,9 @@ fields! {
         /// a pattern of files to leave out, or a list of them. `/cache` is relative to the volume; `*.tmp` matches
         /// everywhere
         exclude: Vec<String> = patterns().or_empty(),
-        /// whether services that write to the volume are stopped for a moment while it is copied
-        stop: Option<bool> = boolean().optional().by_default("`true`, or `false` with `before`"),
+        /// `true` stops the services that write to the volume while it is copied. With `false`, it is read while they
+        /// write
+        stop: Option<bool> = boolean().optional().by_default("they are paused; `false` with `before`"),
     }
 }
 
@@ -99,7 +100,8 @@ fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String
         let user = label(&format!("{name}.user")).cloned();
         Ok::<_, String>(vec![Hook { command, user, ..Hook::default() }])
     };
-    let stop = label("stop-during-backup").and_then(|text| text.trim().parse().ok());
+    // Any other value names a group of containers to stop.
+    let stop = label("stop-during-backup").map(|text| text.trim() != "false");
     Ok(ServiceRules {
         volumes: VolumeRules { stop, ..VolumeRules::default() },
         before: hook("archive-pre")?,

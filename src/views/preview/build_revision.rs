@@ -7,8 +7,9 @@ use muster_logic::state::State;
 use muster_logic::volumes::moves::{self, Move};
 use muster_model::{
     AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
-    ManualReplicas, PROTECT_COMMAND, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout,
-    RolloutOrder, SealedRevision, ServiceName, SnapshotOrder, Stage, WallSeconds,
+    ManualReplicas, PROTECT_COMMAND, Phase, Plan, RESTORE_COMMAND, ReplicaStatus, Revision,
+    RevisionId, Rollout, RolloutOrder, SealedRevision, ServiceName, SnapshotOrder, Stage,
+    WallSeconds,
 };
 
 /// Opens a submitted revision so that it can be changed.
@@ -21,6 +22,13 @@ pub fn unseal(sealed: &SealedRevision) -> Result<Revision, ApiError> {
         let message = format!("cannot change app `{}` here: {error}", sealed.app);
         ApiError::user(message).hint("upgrade muster on all hosts and try again")
     })
+}
+
+/// Fails while an app waits for its data, since its services must not start without it.
+pub fn check_restored(current: &Revision) -> Result<(), ApiError> {
+    let (app, Some(command)) = (&current.app, current.unfinished_restore()) else { return Ok(()) };
+    Err(ApiError::user(format!("app `{app}` is waiting for its data from a backup"))
+        .hint(format!("continue with `muster {command}`, or give up with `muster down -p {app}`")))
 }
 
 /// Options of a submit, besides the content of the app.
@@ -107,6 +115,9 @@ pub fn next_revision(
         requested.parents = Vec::new();
         return Ok(Some(requested));
     };
+    if !options.command.starts_with(RESTORE_COMMAND) && requested.intent == Intent::Run {
+        check_restored(winner)?;
+    }
     carry_over_rollouts(state, winner, &mut requested, options)?;
     carry_over_scale(winner, &mut requested);
     carry_over_one_offs(state, winner, &mut requested);
@@ -129,7 +140,8 @@ pub fn next_revision(
     let same = winner.open().is_ok_and(|winner| winner == same);
     let hands_over = options.command == HANDOVER_COMMAND
         && state.plan(&requested.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
-    let restores = matches!(options.snapshot, Some(SnapshotOrder::Restore(_)));
+    let restores = matches!(options.snapshot, Some(SnapshotOrder::Restore(_)))
+        || winner.unfinished_restore().is_some();
     // Retrying a move that was cancelled, or reverted by a takeover, requires a new revision.
     let is_undone = |one: &Move| {
         state.plan(&one.app).is_some_and(|plan| plan.pins.get(&one.spec.name) != Some(&one.to))

@@ -77,9 +77,7 @@ impl Model {
             host: self.world.hosts[host].name.clone(),
             volume: VOLUME.to_owned(),
             apps: [shop_name()].into(),
-            size: None,
-            path: String::new(),
-            cluster: String::new(),
+            ..Snapshot::default()
         }
     }
 

@@ -38,6 +38,11 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     let backups = backups::overview(core);
     if backups.settings.is_some() {
         all.extend(backups.hosts.iter().flat_map(backup_alerts));
+        let problems = backups.app_problems().into_iter();
+        all.extend(
+            problems
+                .map(|(subject, message, _)| alert(AlertKind::BackupFailing, &subject, &message)),
+        );
     }
     // Older versions cannot read alerts of a new kind.
     all.extend(crate::floating::list(core).into_iter().filter_map(|view| {

@@ -1,6 +1,7 @@
 //! Waits for other hosts that back up or restore volumes of the same services.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -10,9 +11,11 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError};
 use muster_api::ApiError;
+use muster_backups::duties::captured_apps;
 use muster_logic::core::Core;
-use muster_logic::volumes::backups::together::Step;
-use muster_model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
+use muster_logic::volumes::backups::Group;
+use muster_logic::volumes::backups::together::{Barriers, Step};
+use muster_model::{AppName, HostId, Liveness, ServiceName, WallSeconds};
 use muster_storage::start_gate::STOP_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -20,78 +23,157 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long the host that has started a restore may be silent.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an idle host is expected to begin its part of a backup.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long services stay paused for those on other hosts.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Polling interval once services may be paused.
+const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(15);
 
-impl Agent {
-    /// Waits until all hosts have completed a step in the backup of the services of these replicas.
-    pub(super) async fn await_barrier(
-        &self,
-        cluster: &Cluster,
-        members: &BTreeSet<ReplicaId>,
-        step: Step,
-    ) -> Result<(), String> {
-        let limit = if step == Step::Ready { COPY_TIMEOUT } else { STOP_TIMEOUT };
-        let deadline = Instant::now() + limit;
-        for (app, service) in services(members) {
-            loop {
-                let all = self.report_step(cluster, (&app, &service), Some(step)).await;
-                if all.map_err(|error| error.message)? {
-                    break;
+/// The hosts that capture volumes at the same moment as this one.
+///
+/// Replicas with volumes of their own must all take part. The hosts of an app only try to, since a backup from another
+/// moment is better than none.
+pub(super) struct Meeting<'m> {
+    agent: &'m Agent,
+    cluster: &'m Cluster,
+    /// What the hosts report steps for. Without hosts, it is a service, and they are those of its replicas.
+    subjects: Vec<Subject>,
+    /// Whether the others have gone on without this host, or it without them.
+    is_missed: AtomicBool,
+}
+
+type Subject = (AppName, ServiceName, Option<BTreeSet<HostId>>);
+
+impl<'m> Meeting<'m> {
+    /// `spread` has the apps that are captured on several hosts in the backup `run`.
+    pub(super) fn new(
+        (agent, cluster): (&'m Agent, &'m Cluster),
+        group: &Group,
+        run: Option<WallSeconds>,
+        spread: &BTreeMap<AppName, BTreeSet<HostId>>,
+    ) -> Self {
+        let services: BTreeSet<Subject> =
+            group.members.iter().map(|id| (id.app.clone(), id.service.clone(), None)).collect();
+        let apps = captured_apps(group).into_iter().filter_map(|app| {
+            Some((app.clone(), Barriers::whole_app(run?), Some(spread.get(app)?.clone())))
+        });
+        Self {
+            agent,
+            cluster,
+            subjects: services.into_iter().chain(apps).collect(),
+            is_missed: false.into(),
+        }
+    }
+
+    /// Returns true if the copy is useless unless all hosts take part.
+    pub(super) fn is_strict(&self) -> bool {
+        self.subjects.iter().any(|(_, _, hosts)| hosts.is_none())
+    }
+
+    /// Returns true if this host's moment is not that of the others.
+    pub(super) fn is_missed(&self) -> bool {
+        self.is_missed.load(Ordering::Relaxed) && !self.subjects.is_empty()
+    }
+
+    /// Waits until the services that have to stop for an app have done so on all hosts.
+    pub(super) async fn await_pause(&self) -> Result<(), String> {
+        if self.is_strict() { Ok(()) } else { self.reach(Step::Stopped).await }
+    }
+
+    /// Waits until nothing writes on any host.
+    pub(super) async fn reach_moment(&self) -> Result<(), String> {
+        self.reach(if self.is_strict() { Step::Stopped } else { Step::Done }).await
+    }
+
+    /// Waits until all hosts have completed a step.
+    pub(super) async fn reach(&self, step: Step) -> Result<(), String> {
+        let (limit, interval) = match step {
+            Step::Ready => (COPY_TIMEOUT, POLL_INTERVAL / 5),
+            Step::Stopped => (STOP_TIMEOUT, PAUSED_POLL_INTERVAL),
+            Step::Done => (PAUSE_TIMEOUT, PAUSED_POLL_INTERVAL),
+        };
+        let (deadline, mut last_busy) = (Instant::now() + limit, Instant::now());
+        for subject in &self.subjects {
+            while !self.is_missed() {
+                let reason = match self.report(subject, Some(step)).await {
+                    Ok((true, _)) => break,
+                    Ok((false, is_busy)) => {
+                        last_busy =
+                            if is_busy || self.is_strict() { Instant::now() } else { last_busy };
+                        if Instant::now() < deadline && last_busy.elapsed() < ARRIVAL_TIMEOUT {
+                            sleep(interval).await;
+                            continue;
+                        }
+                        format!(
+                            "other hosts with replicas of `{}` did not back it up at the same time",
+                            subject.1
+                        )
+                    }
+                    Err(error) => error.message,
+                };
+                if self.is_strict() {
+                    return Err(reason);
                 }
-                if Instant::now() > deadline {
-                    let message = "did not back it up at the same time";
-                    return Err(format!("other hosts with replicas of `{service}` {message}"));
-                }
-                sleep(POLL_INTERVAL).await;
+                tracing::warn!(app = %subject.0, ?step, "backing up without the app's other hosts");
+                self.leave(false).await;
             }
         }
         Ok(())
     }
 
     /// Tells other hosts that this one has copied its volumes, or has failed.
-    pub(super) async fn leave_barrier(
-        &self,
-        cluster: &Cluster,
-        members: &BTreeSet<ReplicaId>,
-        is_copied: bool,
-    ) {
-        for (app, service) in services(members) {
-            let step = is_copied.then_some(Step::Done);
-            if let Err(error) = self.report_step(cluster, (&app, &service), step).await {
-                tracing::info!(%app, %service, %error, "cannot report the end of a copy");
+    pub(super) async fn leave(&self, is_copied: bool) {
+        self.is_missed.fetch_or(!is_copied, Ordering::Relaxed);
+        for subject in &self.subjects {
+            let step = (is_copied || !self.is_strict()).then_some(Step::Done);
+            if let Err(error) = self.report(subject, step).await {
+                tracing::info!(app = %subject.0, %error, "cannot report the end of a copy");
             }
         }
     }
 
-    /// Returns true if all hosts with replicas of a service have completed the step.
-    async fn report_step(
+    /// Returns whether all hosts have completed the step, and whether another one is at work.
+    async fn report(
         &self,
-        cluster: &Cluster,
-        (app, service): (&AppName, &ServiceName),
+        subject: &Subject,
         step: Option<Step>,
-    ) -> Result<bool, ApiError> {
-        let (app, service) = (app.clone(), service.clone());
-        let key = (app.clone(), service.clone());
+    ) -> Result<(bool, bool), ApiError> {
+        let (cluster, (app, service, _), key) = (self.cluster, subject.clone(), subject.clone());
         let query = move |core: &Core| {
-            let (view, (app, service)) = (core.view(), key);
-            let all = view.plans.get(&app).into_iter().flat_map(|plan| &plan.assignments);
-            let all = all
-                .filter(|assignment| assignment.replica.service == service && !assignment.outgoing);
-            let live = all.filter(|assignment| view.liveness(&assignment.host) != Liveness::Dead);
-            let hosts: BTreeSet<HostId> = live.map(|assignment| assignment.host.clone()).collect();
-            (hosts, core.coordinator(&app).clone())
+            let (view, (app, service, hosts)) = (core.view(), key);
+            let mut hosts = hosts.unwrap_or_else(|| {
+                let all =
+                    view.plans.get(&app).into_iter().flat_map(|plan| plan.of_service(&service));
+                all.filter(|assignment| !assignment.outgoing).map(|it| it.host.clone()).collect()
+            });
+            hosts.retain(|host| view.liveness(host) != Liveness::Dead);
+            let mut others =
+                view.state.backups().filter(|(host, _)| *host != view.me && hosts.contains(*host));
+            (
+                others.any(|(_, report)| report.doing.is_some()),
+                hosts.clone(),
+                core.coordinator(&app).clone(),
+            )
         };
-        let (hosts, coordinator) = cluster.core.query(query).await?;
-        if hosts.len() < 2 {
-            return Ok(true);
-        }
-        if coordinator == cluster.host {
-            let mut meetings = cluster.backup_coordinator.barriers();
-            return Ok(meetings.complete((app, service), (&cluster.host, step), &hosts));
-        }
-        let request = calls::BackingUp { app, service, step, hosts };
-        Ok(self.call(cluster, &coordinator, &request, RPC_TIMEOUT).await?)
+        let (is_busy, hosts, coordinator) = cluster.core.query(query).await?;
+        let is_complete = if hosts.len() < 2 {
+            true
+        } else if coordinator == cluster.host {
+            cluster.backup_coordinator.barriers().complete(
+                (app, service),
+                (&cluster.host, step),
+                &hosts,
+            )
+        } else {
+            let request = calls::BackingUp { app, service, step, hosts };
+            self.agent.call(cluster, &coordinator, &request, RPC_TIMEOUT).await?
+        };
+        Ok((is_complete, is_busy))
     }
+}
 
+impl Agent {
     /// Reports a step of a restore, and waits until all other hosts have completed it.
     ///
     /// # Errors
@@ -125,8 +207,4 @@ impl Agent {
             sleep(POLL_INTERVAL).await;
         }
     }
-}
-
-fn services(members: &BTreeSet<ReplicaId>) -> BTreeSet<(AppName, ServiceName)> {
-    members.iter().map(|id| (id.app.clone(), id.service.clone())).collect()
 }

@@ -1,78 +1,52 @@
-//! Runs restic in a container of its own, and reads its output. Credentials are in a file in memory, so that they
-//! appear neither in arguments nor in `docker inspect`.
+//! The commands of restic that muster uses.
 
-use std::collections::BTreeMap;
+mod container;
+
 use std::path::PathBuf;
-use std::time::Duration;
 
+use bytes::Bytes;
 use jiff::Timestamp;
-use tokio::time::{Instant, sleep};
+use tokio::sync::mpsc;
 
+use self::container::Invocation;
 use super::settings::{not_configured, read};
 use crate::cluster::Cluster;
-use crate::containers::tool::{Tool, ToolContainer};
+use crate::containers::tool::Tool;
 use crate::handle::Agent;
-use muster_api::ApiError;
-use muster_docker::ExecOutput;
+use muster_api::{ApiError, VolumeContent};
+use muster_backups::retention::expired;
+use muster_backups::settings::Recovery;
 use muster_logic::volumes::backups::Source;
-use muster_model::{
-    BackupSettings, ContainerSpec, HealthSpec, Mount, MountSource, PullPolicy, Retention, Snapshot,
-    WallSeconds, is_path_name,
-};
+use muster_model::{BackupSettings, Snapshot, WallSeconds, is_path_name};
 pub(super) use muster_storage::restic::errors::ResticError;
-use muster_storage::restic::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
-use muster_storage::restic::locks::Locks;
+use muster_storage::restic::files::NEW_KNOWN_HOSTS;
+use muster_storage::restic::listing::{self, InnerPath};
 pub(super) use muster_storage::restic::output::SavedSnapshot;
-use muster_storage::restic::output::{Output, RunResult, Summary};
-use muster_storage::restic::{APP, CACHE_PATH, HOST_ROOT, memory, output};
-use muster_storage::size::DiskUsage;
+use muster_storage::restic::output::Summary;
+use muster_storage::restic::{APP, HOST_ROOT, memory, output};
 use muster_sync::SINGLE_FILE;
 
+/// Tag of the snapshots of volumes and images.
+const DATA_TAG: &str = "muster";
+/// Tag of definitions and settings, which older versions would take for volumes.
+const DEFINITION_TAG: &str = "muster-app";
 pub(super) const TOOL: Tool = Tool { app: APP, name: "restic" };
 /// Where restored files appear in the container.
 const RESTORE_PATH: &str = "/restored";
-/// How long to wait for a locked repository. restic considers a lock stale after 30 minutes.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
-/// Pause between attempts.
-const LOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// After so many failed attempts to reach the repository, a waiting user is notified. Backups by schedule go on trying
-/// for a quarter of an hour.
-const ATTEMPTS: usize = 3;
-/// Stands for the exit code of a call that was ended because its repository cannot be used.
-const EXIT_ABORTED: i64 = -1;
+/// Number of snapshots that one call removes.
+const FORGET_MAX: usize = 500;
+/// The host name in snapshots that belong to no host.
+const ANY_HOST: &str = "cluster";
+/// Name of the only file in such a snapshot.
+const DEFINITION_FILE: &str = "muster.json";
 
 /// The repository.
 pub(super) struct Restic<'r> {
     agent: &'r Agent,
     cluster: &'r Cluster,
     settings: BackupSettings,
-}
-
-/// Arguments and mounts of a call.
-#[derive(Debug, Default)]
-struct Invocation {
-    arguments: Vec<String>,
-    /// Name of a volume or managed folder, and where it is mounted.
-    volume: Option<(String, String)>,
-    read_only: bool,
-    /// Size of the volume to back up, which decides restic's memory settings.
-    usage: DiskUsage,
-    /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
-    fail_fast: bool,
-    /// Describes the call to users. Only set by callers that hold [`Cluster::backup_lock`].
-    activity: Option<String>,
-}
-
-impl Invocation {
-    fn new(arguments: &[&str]) -> Self {
-        let arguments = arguments.iter().map(|one| (*one).to_owned()).collect();
-        Self { arguments, ..Self::default() }
-    }
-
-    fn quick(arguments: &[&str]) -> Self {
-        Self { fail_fast: true, ..Self::new(arguments) }
-    }
+    /// The backup that new snapshots are part of.
+    run: Option<WallSeconds>,
 }
 
 impl<'r> Restic<'r> {
@@ -91,7 +65,16 @@ impl<'r> Restic<'r> {
         cluster: &'r Cluster,
         settings: BackupSettings,
     ) -> Self {
-        Self { agent, cluster, settings }
+        Self { agent, cluster, settings, run: None }
+    }
+
+    /// Returns the same repository for the snapshots of one backup.
+    pub(super) fn for_run(&self, run: Option<WallSeconds>) -> Self {
+        Self { run, settings: self.settings.clone(), ..*self }
+    }
+
+    pub(super) fn settings(&self) -> &BackupSettings {
+        &self.settings
     }
 
     /// Opens the repository, or creates it if it does not exist. Returns the keys of a new SFTP server.
@@ -134,10 +117,9 @@ impl<'r> Restic<'r> {
         from: &str,
         copied: Option<WallSeconds>,
     ) -> Result<SavedSnapshot, ResticError> {
-        let Source { name, apps, exclude, .. } = source;
+        let Source { name, exclude, .. } = source;
         let path = format!("{}{name}", if is_path_name(name) { HOST_ROOT } else { "/" });
-        let apps = apps.iter().map(|app| format!(",app={app}")).collect::<String>();
-        let tags = format!("{}{apps},volume={}", self.tags(), name.replace(',', "_"));
+        let tags = self.tags(DATA_TAG, source).await;
         let host = &self.cluster.settings.name;
         let mut call = Invocation::new(&["backup", "--json", "--host", host, "--tag", &tags]);
         if let Some(at) = copied {
@@ -181,29 +163,127 @@ impl<'r> Restic<'r> {
         to: &str,
         verify: bool,
     ) -> Result<(), ResticError> {
+        self.restore_with(snapshot, to, verify.then(|| "--verify".to_owned())).await
+    }
+
+    /// Restores one file or folder of a snapshot, and the folders above it.
+    pub(super) async fn restore_path(
+        &self,
+        snapshot: &Snapshot,
+        to: &str,
+        path: &InnerPath,
+    ) -> Result<(), ResticError> {
+        let whole = InnerPath::parse(&path.below(&snapshot.path));
+        let whole = whole.map_err(|error| ResticError::NotRun(error.message))?;
+        self.restore_with(snapshot, to, Some(format!("--include={}", whole.pattern()))).await
+    }
+
+    async fn restore_with(
+        &self,
+        snapshot: &Snapshot,
+        to: &str,
+        option: Option<String>,
+    ) -> Result<(), ResticError> {
         let mut call =
             Invocation::new(&["restore", &snapshot.id, "--target", RESTORE_PATH, "--sparse"]);
-        call.arguments.extend(verify.then(|| "--verify".to_owned()));
+        call.arguments.extend(option);
         call.volume = Some((to.to_owned(), format!("{RESTORE_PATH}{}", snapshot.path)));
         call.activity = Some(format!("restoring volume `{}`", snapshot.volume));
         self.run(&call).await.map(|_| ())
     }
 
+    /// Downloads a snapshot without keeping it, which checks the hashes of its data.
+    pub(super) async fn read_through(&self, snapshot: &Snapshot) -> Result<(), ResticError> {
+        let mut call = Invocation::new(&["dump", &snapshot.id, "/"]);
+        (call.discards_output, call.activity) =
+            (true, Some(format!("reading volume `{}`", snapshot.volume)));
+        self.run(&call).await.map(|_| ())
+    }
+
+    /// Saves the JSON of a definition or of the settings.
+    pub(super) async fn save_json(
+        &self,
+        source: &Source,
+        json: String,
+        at: WallSeconds,
+    ) -> Result<SavedSnapshot, ResticError> {
+        let (tags, time) = (self.tags(DEFINITION_TAG, source).await, format_time(at));
+        let mut call = Invocation::new(&[
+            "backup", "--json", "--host", ANY_HOST, "--tag", &tags, "--time", &time,
+        ]);
+        call.arguments
+            .extend(["--stdin".to_owned(), format!("--stdin-filename={DEFINITION_FILE}")]);
+        let size = json.len() as u64;
+        (call.input, call.activity) = (Some(json), Some(format!("saving `{}`", source.name)));
+        let saved = Summary::parse(&self.run(&call).await?).filter(|saved| saved.size == size);
+        saved.ok_or_else(|| ResticError::Incomplete("restic has not saved all of it".to_owned()))
+    }
+
+    /// Reverses [`Restic::save_json`].
+    pub(super) async fn read_json(&self, snapshot: &Snapshot) -> Result<String, ResticError> {
+        self.run(&Invocation::quick(&["dump", "--no-lock", &snapshot.id, &snapshot.path])).await
+    }
+
+    /// Lists a folder in a snapshot, or describes a file.
+    pub(super) async fn list(
+        &self,
+        snapshot: &Snapshot,
+        path: &InnerPath,
+    ) -> Result<Option<VolumeContent>, ResticError> {
+        let path = path.below(&snapshot.path);
+        let output = self
+            .run(&Invocation::quick(&["ls", "--json", "--no-lock", &snapshot.id, &path]))
+            .await?;
+        Ok(listing::parse(&output, &path))
+    }
+
+    /// Sends a file of a snapshot, or a folder as a tar archive of its entries.
+    pub(super) async fn dump<E>(
+        &self,
+        snapshot: &Snapshot,
+        (path, is_folder): (&InnerPath, bool),
+        to: &mpsc::Sender<Result<Bytes, E>>,
+    ) -> Result<(), ResticError> {
+        let (id, path) = (&snapshot.id, path.below(&snapshot.path));
+        let (root, path) =
+            if is_folder { (format!("{id}:{path}"), "/") } else { (id.clone(), &*path) };
+        self.stream(&Invocation::new(&["dump", "--no-lock", &root, path]), to).await
+    }
+
     /// Returns all snapshots of volumes, oldest first.
     pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, ResticError> {
+        Ok(self.everything().await?.into_iter().filter(Snapshot::is_data).collect())
+    }
+
+    /// Like [`Restic::snapshots`], with the definitions and settings.
+    pub(super) async fn everything(&self) -> Result<Vec<Snapshot>, ResticError> {
         // Reading needs no lock, so this also works while another host is writing.
-        let call = Invocation::quick(&["snapshots", "--json", "--no-lock", "--tag", "muster"]);
+        let call = Invocation::quick(&[
+            "snapshots",
+            "--json",
+            "--no-lock",
+            "--tag",
+            DATA_TAG,
+            "--tag",
+            DEFINITION_TAG,
+        ]);
         output::snapshots(&self.run(&call).await?)
     }
 
     /// Removes old snapshots of this cluster, and data that no other needs.
     pub(super) async fn clean_up(&self) -> Result<(), ResticError> {
-        let tags = self.tags();
-        let by = ["forget", "--prune", "--tag", &tags, "--group-by", "host,tags"];
-        let mut call = Invocation::new(&by);
-        call.arguments.extend(retention_args(&self.settings.keep));
-        call.activity = Some("removing old backups".to_owned());
-        self.run(&call).await.map(|_| ())
+        let activity = || Some("removing old backups".to_owned());
+        self.await_open().await?;
+        let (all, now) = (self.everything().await?, self.cluster.core.now().wall);
+        let expired = expired(&all, self.cluster.identity.cluster(), &self.settings.keep, now);
+        for some in expired.chunks(FORGET_MAX) {
+            let mut call = Invocation { activity: activity(), ..Invocation::new(&["forget"]) };
+            call.arguments.extend(some.iter().map(|snapshot| snapshot.id.clone()));
+            self.run(&call).await?;
+        }
+        self.run(&Invocation { activity: activity(), ..Invocation::new(&["prune"]) })
+            .await
+            .map(|_| ())
     }
 
     /// Checks the structure of the repository.
@@ -218,161 +298,19 @@ impl<'r> Restic<'r> {
         self.agent.config.data_dir.join("restic-cache")
     }
 
-    /// Returns the tags of all snapshots of this cluster.
-    fn tags(&self) -> String {
-        format!("muster,cluster={}", self.cluster.identity.cluster())
+    /// Returns the tags of a new snapshot.
+    async fn tags(&self, kind: &str, Source { name, apps, .. }: &Source) -> String {
+        let mut tags =
+            vec![kind.to_owned(), format!("cluster={}", self.cluster.identity.cluster())];
+        tags.extend(apps.iter().map(|app| format!("app={app}")));
+        tags.push(format!("volume={}", name.replace(',', "_")));
+        tags.extend(self.run.map(|run| format!("run={}", run.0)));
+        tags.extend(self.agent.storage.origin_of(name).map(|id| format!("origin={id:016x}")));
+        let recovery =
+            self.cluster.core.query(|core| Recovery::read(core.state())).await.ok().flatten();
+        tags.extend(recovery.map(|recovery| format!("predecessor={}", recovery.predecessor)));
+        tags.join(",")
     }
-
-    /// Returns the output of a call that must succeed.
-    async fn run(&self, call: &Invocation) -> Result<String, ResticError> {
-        let output = self.run_to_end(call).await?;
-        if output.code == 0 { Ok(output.stdout) } else { Err(output.error()) }
-    }
-
-    /// Runs restic, and waits while the repository is locked.
-    async fn run_to_end(&self, call: &Invocation) -> Result<RunResult, ResticError> {
-        self.fetch_image().await?;
-        let deadline = Instant::now() + LOCK_TIMEOUT;
-        let mut locks = Locks::default();
-        loop {
-            let output = self.run_once(call).await?;
-            if !output.is_locked() || Instant::now() > deadline {
-                return Ok(output);
-            }
-            if call.activity.is_some() {
-                let activity = "waiting for the locked repository".to_owned();
-                self.cluster.report_backup_progress(Some(activity)).await;
-            }
-            let listed = self.run_once(&Invocation::new(&["list", "locks", "--no-lock"])).await?;
-            if listed.code == 0 && locks.are_stale(&listed.stdout, Instant::now()) {
-                // Of these, it removes only those that are at least half an hour old.
-                self.run_once(&Invocation::new(&["unlock"])).await?;
-            }
-            sleep(LOCK_RETRY_DELAY).await;
-        }
-    }
-
-    async fn fetch_image(&self) -> Result<(), ResticError> {
-        let fetched = self.cluster.fetch_image(&self.settings.image, PullPolicy::Missing).await;
-        fetched.map_err(ResticError::NotRun)
-    }
-
-    async fn run_once(&self, call: &Invocation) -> Result<RunResult, ResticError> {
-        let volumes = call
-            .volume
-            .iter()
-            .filter(|(name, _)| !is_path_name(name))
-            .map(|(name, _)| ("volume".to_owned(), name.clone()))
-            .collect();
-        let mut container = TOOL.start(self.cluster, self.spec(call), volumes).await?;
-        let output = self.collect_output(&mut container, call).await;
-        container.remove().await?;
-        output
-    }
-
-    async fn collect_output(
-        &self,
-        container: &mut ToolContainer<'_>,
-        call: &Invocation,
-    ) -> Result<RunResult, ResticError> {
-        let (mut output, mut reported_at) = (Output::default(), Instant::now());
-        let mut trouble = None;
-        if let Some(doing) = &call.activity {
-            self.cluster.report_backup_progress(Some(doing.clone())).await;
-        }
-        while let Some(result) = container.read().await {
-            match result? {
-                ExecOutput::Output(bytes) => output.add(&bytes)?,
-                ExecOutput::Errors(bytes) => output.add_errors(&bytes),
-                ExecOutput::Ended(code) => return Ok(output.finish(code)),
-            }
-            let before = std::mem::replace(&mut trouble, output.retried_request());
-            if let Some(now) = &trouble {
-                if now.is_permanent || call.fail_fast && now.attempts >= ATTEMPTS {
-                    return Ok(output.finish(EXIT_ABORTED));
-                }
-                if let Some(doing) = call.activity.as_ref().filter(|_| trouble != before) {
-                    let message = format!("{doing}, retrying after an error: {}", now.reason);
-                    self.cluster.report_backup_progress(Some(message)).await;
-                }
-                continue;
-            }
-            if let (Some(doing), Some(percent)) = (&call.activity, output.percent)
-                && reported_at.elapsed() >= PROGRESS_INTERVAL
-            {
-                reported_at = Instant::now();
-                self.cluster.report_backup_progress(Some(format!("{doing}: {percent} %"))).await;
-            }
-        }
-        Err(ResticError::NotRun("the connection to the container was lost".to_owned()))
-    }
-
-    fn spec(&self, call: &Invocation) -> ContainerSpec {
-        let settings = &self.settings;
-        let bind = |path: &str, target: &str, create| Mount {
-            target: target.to_owned(),
-            read_only: false,
-            source: MountSource::Bind {
-                path: path.to_owned(),
-                create,
-                propagation: None,
-                recursive: None,
-                selinux: None,
-            },
-        };
-        let volume = call.volume.iter().map(|(name, target)| Mount {
-            target: target.clone(),
-            read_only: call.read_only,
-            source: match is_path_name(name) {
-                true => bind(name, target, false).source,
-                false => {
-                    MountSource::Volume { name: "volume".to_owned(), nocopy: true, subpath: None }
-                }
-            },
-        });
-        let repository = settings.folder().map(|path| bind(path, path, false));
-        let mounts = [bind(&self.cache().to_string_lossy(), CACHE_PATH, true)].into_iter();
-        let to_strings =
-            |to_strings: &[&str]| to_strings.iter().map(|word| (*word).to_owned()).collect();
-        let script = format!(". {ENV_FILE} && exec restic \"$@\"");
-        let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
-        let environment = environment.iter().chain(memory::variables(call.usage));
-        ContainerSpec {
-            image: settings.image.clone(),
-            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees
-            // none.
-            hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
-            entrypoint: Some(to_strings(&["/bin/sh", "-c", &script, "restic"])),
-            command: Some(call.arguments.clone()),
-            environment: environment.map(|&(name, value)| (name.into(), value.into())).collect(),
-            mounts: mounts.chain(repository).chain(volume).collect(),
-            files: files(settings),
-            health: Some(HealthSpec { test: Some(to_strings(&["NONE"])), ..HealthSpec::default() }),
-            stdin_open: true,
-            stdin_once: true,
-            // It reaches the repository like the host itself, and reads files of any owner.
-            network_mode: Some("host".to_owned()),
-            userns: Some("host".to_owned()),
-            security_opt: to_strings(&["label=disable"]),
-            logging: Some(("none".to_owned(), BTreeMap::new())),
-            ..ContainerSpec::default()
-        }
-    }
-}
-
-/// Returns the options for `forget`.
-fn retention_args(keep: &Retention) -> Vec<String> {
-    let Retention { last, hourly, daily, weekly, monthly, yearly } = keep;
-    let all = [
-        ("last", last),
-        ("hourly", hourly),
-        ("daily", daily),
-        ("weekly", weekly),
-        ("monthly", monthly),
-        ("yearly", yearly),
-    ];
-    let all = all.into_iter().filter(|(_, n)| **n > 0);
-    all.map(|(name, n)| format!("--keep-{name}={n}")).collect()
 }
 
 /// Formats a time for `--time`. Containers use UTC.
@@ -386,9 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_use_restic_syntax() {
+    fn times_use_restic_syntax() {
         assert_eq!(format_time(WallSeconds(1_790_000_000)), "2026-09-21 14:13:20");
-        let keep = Retention { last: 3, daily: 7, ..Retention::NONE };
-        assert_eq!(retention_args(&keep), ["--keep-last=3", "--keep-daily=7"]);
     }
 }

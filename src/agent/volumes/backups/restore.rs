@@ -2,37 +2,41 @@
 //! content while the services are stopped on all hosts, so an aborted restore changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use super::restic::Restic;
 use super::staging::flush;
 use crate::apps::jobs::running;
 use crate::cluster::Cluster;
+use crate::errors::refused;
 use crate::event_loop::clock::wall_millis;
-use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
 use crate::volumes::missing::check_disk;
-use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
+use muster_api::{ApiError, RestoreVolumes, RestoredVolume, VolumesRestored};
+use muster_backups::history::{Doubts, entry, lacking};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Freeze};
-use muster_logic::volumes::backups::restore::{
-    SnapshotSelector, choose, is_moving, sample, spec_here,
-};
+use muster_logic::volumes::backups::restore::{SnapshotSelector, choose, is_moving, spec_here};
 use muster_logic::volumes::backups::together::Step;
 use muster_logic::volumes::snapshots::is_on_trial;
-use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
+use muster_model::{
+    AppName, HostId, Record, RecordKey, Snapshot, VolumeSpec, WallSeconds, anonymous_service,
+};
 use muster_storage::start_gate::STOP_TIMEOUT;
 use muster_storage::start_gate::await_all;
 use muster_storage::temporary::TempVolume;
 use muster_storage::unverified_folder;
+use muster_views::preview::check_restored;
 
-/// Name of the temporary volume for test restores, without its suffix.
-const TEST_VOLUME: &str = "muster-check";
+/// Maximum wait until a host knows the revision that waits for its data.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What each host restores.
-type HostRestores = BTreeMap<HostId, HostRestore>;
+pub(super) type HostRestores = BTreeMap<HostId, HostRestore>;
 
 /// A restore that has not begun.
 struct PreparedRestore {
@@ -48,16 +52,21 @@ impl Agent {
         &self,
         cluster: &Cluster,
         request: RestoreVolumes,
+        force: bool,
     ) -> Result<VolumesRestored, ApiError> {
         let restic = Restic::new(self, cluster).await?;
         let snapshots = restic.snapshots().await?;
         let dry_run = request.dry_run;
         let id = cluster.identity.cluster().to_owned();
         let query = move |core: &Core| prepare(core, &id, &request, &snapshots);
-        let PreparedRestore { mut restored, mut by_host, images } =
-            cluster.core.query(query).await??;
+        let PreparedRestore { mut restored, by_host, images } = cluster.core.query(query).await??;
         if dry_run {
             return Ok(restored);
+        }
+        if let Some(problem) =
+            std::mem::take(&mut restored.problems).into_iter().next().filter(|_| !force)
+        {
+            return Err(refused(problem));
         }
         if let Some((references, snapshot)) = &images {
             let _permit = cluster.await_backup_lock().await?;
@@ -65,6 +74,17 @@ impl Agent {
             let entry = restored.volumes.iter_mut().filter(|volume| volume.snapshot == *snapshot);
             entry.for_each(|volume| volume.failure.clone_from(&failure));
         }
+        self.restore_on_hosts(cluster, by_host, &mut restored.volumes).await;
+        Ok(restored)
+    }
+
+    /// Lets hosts restore their volumes together, and notes their failures in `volumes`.
+    pub(super) async fn restore_on_hosts(
+        &self,
+        cluster: &Cluster,
+        mut by_host: HostRestores,
+        volumes: &mut [RestoredVolume],
+    ) {
         let number = wall_millis();
         if by_host.len() > 1 {
             cluster.backup_coordinator.begin(number, by_host.keys().cloned());
@@ -88,14 +108,12 @@ impl Agent {
         });
         for (order, result) in futures_util::future::join_all(done).await {
             let Err(error) = result else { continue };
-            let failed = restored.volumes.iter_mut();
-            let failed = failed.filter(|volume| {
+            let failed = volumes.iter_mut().filter(|volume| {
                 volume.host == order.host && order.volumes.contains_key(&volume.volume)
             });
             failed.for_each(|volume| volume.failure = Some(error.message.clone()));
         }
         cluster.backup_coordinator.end(number);
-        Ok(restored)
     }
 
     /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could
@@ -125,6 +143,13 @@ impl Agent {
     #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes.keys()))]
     async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
         tracing::info!("restoring volumes");
+        let deadline = Instant::now() + ARRIVAL_TIMEOUT;
+        while order.awaited_by.is_some()
+            && cluster.volumes_of(order).await.is_err()
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         let _guard = cluster.await_backup_lock().await?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
@@ -139,36 +164,6 @@ impl Agent {
         cluster.report_backup_progress(None).await;
         cluster.observer.observe().await;
         result.map_err(ApiError::cluster)
-    }
-
-    /// Checks the repository, and restores one of the last snapshots into a temporary volume.
-    pub(super) async fn verify_backups(
-        &self,
-        cluster: &Cluster,
-    ) -> Result<BackupsChecked, ApiError> {
-        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
-        let result = self.check_repository(cluster).await;
-        cluster.report_backup_progress(None).await;
-        result
-    }
-
-    async fn check_repository(&self, cluster: &Cluster) -> Result<BackupsChecked, ApiError> {
-        let restic = Restic::new(self, cluster).await?;
-        // Fails soon if the server does not respond.
-        restic.open().await?;
-        restic.check().await?;
-        let snapshots = restic.snapshots().await?;
-        let restored = sample(&snapshots, cluster.core.now().wall).cloned();
-        if let Some(snapshot) = &restored {
-            let guard = cluster.mover.try_lock(TEST_VOLUME);
-            let _guard = guard.map_err(|failure| ApiError::cluster(failure.reason))?;
-            let test =
-                TempVolume::create(&self.storage, TEST_VOLUME).await.map_err(ApiError::cluster)?;
-            let result = restic.restore(snapshot, &test.name, true).await;
-            test.remove(&self.storage).await;
-            result?;
-        }
-        Ok(BackupsChecked { snapshots: snapshots.len(), restored })
     }
 
     async fn replace_volumes(
@@ -224,7 +219,7 @@ impl Agent {
 }
 
 impl Cluster {
-    async fn volumes_of(
+    pub(super) async fn volumes_of(
         &self,
         order: &HostRestore,
     ) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
@@ -238,8 +233,23 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
     let revision = running(core.state(), &order.app)?;
     let view = core.view();
     let plan = core.state().plan(&order.app);
+    match &order.awaited_by {
+        Some(id) if revision.id() != id || plan.is_none_or(|plan| plan.revision != *id) => {
+            return Err(ApiError::user(format!(
+                "app `{}` was changed during its restore",
+                order.app
+            )));
+        }
+        Some(_) => {}
+        None => check_restored(revision)?,
+    }
     let one = |(name, (key, snapshot)): (&String, &(String, Snapshot))| {
         let spec = plan.and_then(|plan| spec_here(&view, (revision, plan), (key, name)));
+        // Its container has never run, so nothing has created it.
+        let is_anonymous = order.awaited_by.is_some() && anonymous_service(key).is_some();
+        let spec = spec.or_else(|| {
+            is_anonymous.then(|| VolumeSpec { name: name.clone(), ..VolumeSpec::default() })
+        });
         let spec = spec.ok_or_else(|| {
             ApiError::user(format!("app `{}` no longer has a volume `{name}`", order.app))
         })?;
@@ -278,6 +288,7 @@ fn prepare(
 ) -> Result<PreparedRestore, ApiError> {
     let app = AppName::from(request.app.as_str());
     let revision = running(core.state(), &app)?;
+    check_restored(revision)?;
     let plan = core.state().plan(&app).ok_or_else(|| {
         ApiError::cluster(format!("app `{app}` has no plan yet")).hint("try again in a moment")
     })?;
@@ -293,34 +304,25 @@ fn prepare(
         .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
     let (mut volumes, mut by_host) = (Vec::new(), HostRestores::new());
     volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
-        volume: snapshot.volume.clone(),
         host: view.host_name(view.me),
-        snapshot: snapshot.clone(),
-        replaces: false,
-        sets_aside: false,
-        failure: None,
+        ..entry(&snapshot.volume, snapshot)
     }));
-    for restore in chosen.volumes {
+    let mut doubts = Doubts::new(snapshots, chosen.volumes.iter().map(|restore| &restore.snapshot));
+    for restore in chosen.volumes.iter().cloned() {
         let name = view.host_name(&restore.host);
         // Hosts do not report volumes that muster did not create.
         let is_external = revision.volumes.get(&restore.key).is_some_and(|spec| spec.external);
         volumes.push(RestoredVolume {
-            volume: restore.volume.clone(),
             host: name.clone(),
-            snapshot: restore.snapshot.clone(),
             replaces: is_external || view.has_volume(&restore.host, &restore.volume),
             sets_aside: view.hosts.get(&restore.host).is_some_and(|host| host.facts.sets_aside),
-            failure: None,
+            ..doubts.review(&restore.volume, &restore.snapshot, &restore.earlier)
         });
-        let new = || HostRestore {
-            app: app.clone(),
-            host: name,
-            volumes: BTreeMap::new(),
-            together: None,
-        };
-        let order = by_host.entry(restore.host).or_insert_with(new);
+        let order = by_host.entry(restore.host).or_insert_with(|| HostRestore::new(&app, name));
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
-    let restored = VolumesRestored { volumes, without: chosen.without };
+    let mut problems: Vec<_> = chosen.lacking.iter().map(|name| lacking(name)).collect();
+    problems.extend(doubts.problems.into_iter().filter(|_| request.at.is_none()));
+    let restored = VolumesRestored { volumes, without: chosen.without, problems };
     Ok(PreparedRestore { restored, by_host, images: chosen.images })
 }

@@ -1,34 +1,19 @@
-//! Backs up the volumes of this host. Copies those that services write to, runs the commands of services before and
-//! after, and reports the results.
+//! Backs up the volumes of this host, and the definitions of apps if that is its turn, and reports the results.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use tokio::time::Instant;
-
+use super::barriers::Meeting;
 use super::restic::{Restic, SavedSnapshot};
 use crate::cluster::Cluster;
-use crate::containers::executor::failure_reason;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
-use crate::monitoring::logs::mask_output;
-use muster_api::{ApiError, BackUp, HostBackedUp, SavedVolume};
-use muster_docker::Exec;
+use crate::rpc::calls::HostBackup;
+use muster_api::{ApiError, HostBackedUp, SavedVolume};
+use muster_backups::duties::{captured_apps, definitions, spread_apps};
 use muster_logic::core::Core;
-use muster_logic::volumes::backups::{Caller, Group, Source, images, work};
-use muster_model::{
-    ContainerState, Generation, Hook, HostBackups, ReplicaId, VolumeBackup, WallSeconds,
-};
+use muster_logic::volumes::backups::{Group, Source, images, work};
+use muster_model::{HostBackups, VolumeBackup, WallSeconds};
 use muster_storage::Storage;
-
-/// Timeout of a command before or after a backup. The dump of a large database takes hours.
-const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-/// Maximum time until a service runs, so that its commands can run in the container.
-const START_TIMEOUT: Duration = Duration::from_secs(300);
-/// Maximum time to wait for a program that writes to a volume and runs to its end.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Polling interval for these.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result for a volume: the time of its data, and the snapshot.
 type Outcome = Result<(WallSeconds, SavedSnapshot), String>;
@@ -39,41 +24,60 @@ impl Agent {
     pub(crate) async fn back_up_local(
         &self,
         cluster: &Cluster,
-        request: &BackUp,
+        HostBackup { request, run }: &HostBackup,
         is_scheduled: bool,
     ) -> Result<HostBackedUp, ApiError> {
         let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
-        let restic = Restic::new(self, cluster).await?;
+        let restic = Restic::new(self, cluster).await?.for_run(*run);
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         cluster.update_folders().await;
         // A container may have started or stopped a moment ago.
         cluster.observer.observe().await;
-        let apps = request.apps.clone();
+        let (apps, settings) = (request.apps.clone(), restic.settings().clone());
         let query = move |core: &Core| {
             let view = core.view();
-            (work(&view, &apps), images::local_only(&view, &apps))
+            let spread = spread_apps(&view, &apps);
+            (
+                work(&view, &apps),
+                images::local_only(&view, &apps),
+                definitions(&view, &settings, &apps),
+                spread,
+            )
         };
-        let (mut found, images) = cluster.core.query(query).await?;
+        let (mut found, images, definitions, spread) = cluster.core.on_snapshot(query).await?;
+        // Hosts wait for each other, so all of them take the same order.
+        found.groups.sort_by_cached_key(|group| {
+            let first =
+                captured_apps(group).into_iter().find(|app| spread.contains_key(*app)).cloned();
+            (group.members.is_empty(), first.is_none(), first)
+        });
+        let meetings =
+            found.groups.iter().map(|group| Meeting::new((self, cluster), group, *run, &spread));
+        let meetings: Vec<Meeting<'_>> = meetings.collect();
         for group in &mut found.groups {
             drop_uncreated(&self.storage, group).await;
         }
-        found.groups.retain(|group| !group.volumes.is_empty());
+        let has_volumes = found.groups.iter().any(|group| !group.volumes.is_empty());
         // Before any service stops.
         let opened = match is_scheduled {
-            _ if found.groups.is_empty() && images.is_empty() => Ok(()),
+            _ if !has_volumes && images.is_empty() && definitions.is_empty() => Ok(()),
             true => restic.await_open().await,
             false => restic.open().await,
         };
         let opened = opened.map_err(|error| error.to_string());
         let refused = found.refused.into_iter().map(|(source, reason)| (source, Err(reason)));
         let (refused, now) = (Vec::from_iter(refused), cluster.core.now().wall);
-        cluster.report_backups(|report| record_results(report, &refused, now)).await?;
+        cluster.report_backups(|report| record_results(&mut report.volumes, &refused, now)).await?;
         let mut volumes = Vec::from_iter(refused.iter().map(volume_view));
-        for group in &found.groups {
+        for (group, meeting) in found.groups.iter().zip(&meetings) {
             let mut outcomes = match &opened {
-                Ok(()) => self.back_up_group(cluster, &restic, group).await,
+                Ok(()) => self.back_up_group(cluster, &restic, group, meeting).await,
                 Err(reason) => all_failed(&group.volumes, reason).collect(),
             };
+            if !meeting.is_strict() {
+                // They must not wait for a host that has failed early.
+                meeting.leave(true).await;
+            }
             let now = cluster.core.now().wall;
             let outcome_of = |source: &Source| {
                 let lost = || Err("bug: it has no result".to_owned());
@@ -81,7 +85,9 @@ impl Agent {
             };
             let results: Vec<(Source, Outcome)> = group.volumes.iter().map(outcome_of).collect();
             volumes.extend(results.iter().map(volume_view));
-            cluster.report_backups(|report| record_results(report, &results, now)).await?;
+            cluster
+                .report_backups(|report| record_results(&mut report.volumes, &results, now))
+                .await?;
         }
         for one in images {
             let outcome = match &opened {
@@ -90,20 +96,35 @@ impl Agent {
             };
             let (results, now) = ([(one.source, outcome)], cluster.core.now().wall);
             volumes.extend(results.iter().map(volume_view));
-            cluster.report_backups(|report| record_results(report, &results, now)).await?;
+            cluster
+                .report_backups(|report| record_results(&mut report.volumes, &results, now))
+                .await?;
         }
-        let is_all = request.apps.is_empty();
+        let mut saved = Vec::new();
+        for (source, json) in definitions {
+            let outcome = match opened.clone().and(json) {
+                Ok(json) => {
+                    restic.save_json(&source, json, now).await.map_err(|error| error.to_string())
+                }
+                Err(reason) => Err(reason),
+            };
+            saved.push((source, outcome.map(|snapshot| (now, snapshot))));
+        }
+        let definitions: Vec<SavedVolume> = saved.iter().map(volume_view).collect();
         let finish = |report: &mut HostBackups| {
             report.doing = None;
-            if is_all {
-                report
-                    .volumes
-                    .retain(|name, _| volumes.iter().any(|volume| volume.volume == *name));
+            record_results(&mut report.definitions, &saved, cluster.core.now().wall);
+            if request.apps.is_empty() {
+                let is_current =
+                    |name: &String| volumes.iter().chain(&definitions).any(|it| it.volume == *name);
+                report.volumes.retain(|name, _| is_current(name));
+                report.definitions.retain(|name, _| is_current(name));
+                report.tests.retain(|name, _| is_current(name));
             }
         };
         cluster.report_backups(finish).await?;
         let host = cluster.settings.name.clone();
-        Ok(HostBackedUp { host, volumes, left_out: found.left_out })
+        Ok(HostBackedUp { host, volumes, left_out: found.left_out, definitions })
     }
 }
 
@@ -141,9 +162,13 @@ fn volume_view((source, outcome): &(Source, Outcome)) -> SavedVolume {
 }
 
 /// Adds results to the report of this host. After a failure, the last successful backup remains in it.
-fn record_results(report: &mut HostBackups, results: &[(Source, Outcome)], now: WallSeconds) {
+fn record_results(
+    report: &mut BTreeMap<String, VolumeBackup>,
+    results: &[(Source, Outcome)],
+    now: WallSeconds,
+) {
     for (source, outcome) in results {
-        let entry = report.volumes.entry(source.name.clone()).or_default();
+        let entry = report.entry(source.name.clone()).or_default();
         entry.apps.clone_from(&source.apps);
         match outcome {
             Ok((at, saved)) => {
@@ -170,7 +195,11 @@ impl Agent {
         cluster: &Cluster,
         restic: &Restic<'_>,
         group: &Group,
+        meeting: &Meeting<'_>,
     ) -> BTreeMap<String, Outcome> {
+        if group.volumes.is_empty() {
+            return BTreeMap::new();
+        }
         tracing::info!("backing up volumes");
         if let Some(Source { name, .. }) = group.volumes.iter().find(|source| source.in_transit) {
             let reason = format!("`{name}` is moving between hosts; try again once it has arrived");
@@ -182,7 +211,7 @@ impl Agent {
             }
         }
         let (copied, live): (Vec<&Source>, Vec<&Source>) =
-            group.volumes.iter().partition(|source| source.stops);
+            group.volumes.iter().partition(|source| source.is_captured());
         let guards = group.volumes.iter().map(|source| cluster.mover.try_lock(&source.name));
         let guards = guards.collect::<Result<Vec<_>, _>>();
         let mut outcomes = BTreeMap::new();
@@ -195,8 +224,8 @@ impl Agent {
                 let copy = match copied.is_empty() {
                     true => Ok((WallSeconds::default(), Vec::new())),
                     false => {
-                        let copy = cluster.copy_volumes(self, &copied, &group.members).await;
-                        self.leave_barrier(cluster, &group.members, copy.is_ok()).await;
+                        let copy = cluster.capture(&copied, meeting).await;
+                        meeting.leave(copy.is_ok()).await;
                         copy
                     }
                 };
@@ -215,6 +244,10 @@ impl Agent {
         let result = cluster.run_hooks(&group.callers, |caller| &caller.after, "after").await;
         match copy {
             Ok((at, copies)) => {
+                // A restore then knows that this is not the moment of the app's other data.
+                let apart =
+                    meeting.is_missed().then(|| restic.for_run(Some(WallSeconds(at.0 + 1))));
+                let restic = apart.as_ref().unwrap_or(restic);
                 for (source, copy) in copied.iter().zip(copies) {
                     let saved = restic.back_up(source, &copy.name, Some(at)).await;
                     let saved = saved.map(|saved| (at, saved)).map_err(|error| error.to_string());
@@ -237,16 +270,6 @@ impl Agent {
 }
 
 impl Cluster {
-    /// Waits for a program that writes to the volumes, and runs the commands before the backup.
-    async fn begin(&self, group: &Group) -> Result<(), String> {
-        if let Some(program) = &group.busy {
-            let message = format!("waiting for `{}` to finish", program.service);
-            self.report_backup_progress(Some(message)).await;
-            self.await_exit(program).await?;
-        }
-        self.run_hooks(&group.callers, |caller| &caller.before, "before").await
-    }
-
     /// Backs up a volume while it is in use.
     async fn upload_live(&self, restic: &Restic<'_>, source: &Source) -> Outcome {
         // Hooks may have run for hours.
@@ -261,79 +284,11 @@ impl Cluster {
                 .groups
                 .iter()
                 .flat_map(|group| &group.volumes)
-                .any(|service| service.name == name && service.stops)
+                .any(|service| service.name == name && service.is_captured())
         });
         if is_written.await.map_err(|error| error.message)? {
             return Err("a service that writes to it was started during the backup".to_owned());
         }
         Ok((at, saved))
-    }
-
-    /// Runs commands of all services in their containers.
-    async fn run_hooks(
-        &self,
-        callers: &[Caller],
-        hooks: impl Fn(&Caller) -> &Vec<Hook>,
-        name: &str,
-    ) -> Result<(), String> {
-        for caller in callers.iter().filter(|caller| !hooks(caller).is_empty()) {
-            let service = &caller.replica.service;
-            let activity = format!("running the `{name}` commands of service `{service}`");
-            self.report_backup_progress(Some(activity)).await;
-            let container = self.container_of(&caller.replica, caller.generation).await?;
-            for hook in hooks(caller) {
-                let exec = Exec { hook: hook.clone(), limit: HOOK_TIMEOUT };
-                let result = self.engine.exec(&container, &exec).await;
-                if let Some(reason) = failure_reason(result) {
-                    let reason = mask_output(&self.core, &container, reason).await;
-                    return Err(format!("the `{name}` command of service `{service}` {reason}"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the container of a replica once it runs.
-    async fn container_of(
-        &self,
-        replica: &ReplicaId,
-        generation: Generation,
-    ) -> Result<String, String> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let all = self.engine.containers().await.map_err(|error| error.sentence())?;
-            let mut own = all.into_iter().filter(|container| {
-                container.replica == *replica
-                    && container.generation == generation
-                    && container.step.is_none()
-            });
-            if let Some(found) = own.find(|container| container.state == ContainerState::Running) {
-                return Ok(found.id);
-            }
-            if Instant::now() > deadline {
-                let service = &replica.service;
-                return Err(format!(
-                    "service `{service}` is not running, so its commands cannot run"
-                ));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    async fn await_exit(&self, program: &ReplicaId) -> Result<(), String> {
-        let deadline = Instant::now() + COMPLETION_TIMEOUT;
-        loop {
-            let all = self.engine.containers().await.map_err(|error| error.sentence())?;
-            let runs = all.iter().any(|container| {
-                container.replica == *program && container.state == ContainerState::Running
-            });
-            if !runs {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                return Err(format!("`{}` has been writing to it for too long", program.service));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
     }
 }

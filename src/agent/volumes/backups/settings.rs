@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use data_encoding::BASE64;
-
 use super::restic::Restic;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -12,7 +10,7 @@ use muster_api::{ApiError, BackupSettingsView, SetBackups, StoredChanged};
 use muster_logic::state::State;
 use muster_model::cron::Times;
 use muster_model::{
-    BackupSettings, RESTIC_IMAGE, Schedule, StoredChange, StoredInfo, StoredKind, StoredName,
+    BackupSettings, RESTIC_IMAGE, Schedule, StoredChange, StoredKind, StoredName, TEST_DAYS,
     shown_repository,
 };
 
@@ -43,6 +41,7 @@ pub(super) fn view(settings: &BackupSettings) -> BackupSettingsView {
         schedule: settings.schedule.clone(),
         keep: settings.keep,
         image: settings.image.clone(),
+        test_days: settings.test_days.unwrap_or(TEST_DAYS),
         unreachable_from: Vec::new(),
     }
 }
@@ -59,20 +58,31 @@ impl Agent {
         let keys = Restic::with_settings(self, cluster, settings.clone()).prepare().await?;
         // All hosts expect the server that this one has found.
         settings.known_hosts = settings.known_hosts.or(keys);
-        let content = serde_json::to_vec(&settings)
-            .map_err(|error| ApiError::cluster(format!("bug: cannot encode settings: {error}")))?;
-        let (name, now) = (name(), cluster.core.now().wall);
-        let known =
-            cluster.core.query(move |core| core.state().stored_info(&name).cloned()).await?;
-        let created = known.map_or(now, |known| known.created);
-        let size = content.len() as u64;
-        let info = StoredInfo { created, updated: now, size, ..StoredInfo::default() };
-        let file = Some((info, BASE64.encode(&content)));
-        self.change_stored(cluster, vec![StoredChange { name: self::name(), file }]).await?;
+        self.write_backup_settings(cluster, &settings).await?;
         let local = async { Ok(true) };
         let (_, unreachable_from) =
             self.call_all(cluster, local, &calls::TryRepository, CHECK_TIMEOUT).await?;
         Ok(BackupSettingsView { unreachable_from, ..view(&settings) })
+    }
+
+    pub(super) async fn write_backup_settings(
+        &self,
+        cluster: &Cluster,
+        settings: &BackupSettings,
+    ) -> Result<(), ApiError> {
+        self.write_stored(cluster, name(), Some(settings), |_| true).await.map(drop)
+    }
+
+    /// Sets how often each backup is tested.
+    pub(super) async fn store_test_days(
+        &self,
+        cluster: &Cluster,
+        days: u32,
+    ) -> Result<BackupSettingsView, ApiError> {
+        let settings =
+            cluster.core.query(|core| read(core.state())).await?.ok_or_else(not_configured)?;
+        let settings = BackupSettings { test_days: Some(days), ..settings };
+        self.write_backup_settings(cluster, &settings).await.map(|()| view(&settings))
     }
 
     /// Checks that this host can use the repository.
@@ -89,6 +99,21 @@ impl Agent {
             return Err(not_configured());
         }
         self.change_stored(cluster, vec![StoredChange { name: name(), file: None }]).await
+    }
+}
+
+/// Returns the settings for a new repository.
+pub(super) fn default_settings() -> BackupSettings {
+    let nightly = Schedule {
+        cron: DEFAULT_SCHEDULE.to_owned(),
+        timezone: None,
+        concurrency: Default::default(),
+        missed_fires: Default::default(),
+    };
+    BackupSettings {
+        schedule: Some(nightly),
+        image: RESTIC_IMAGE.to_owned(),
+        ..BackupSettings::default()
     }
 }
 
@@ -116,23 +141,12 @@ fn next_settings(
     } = request;
     // Never send credentials to another repository.
     let before = before.filter(|before| before.shown_repository() == shown_repository(&repository));
-    let nightly = Schedule {
-        cron: DEFAULT_SCHEDULE.to_owned(),
-        timezone: None,
-        concurrency: Default::default(),
-        missed_fires: Default::default(),
-    };
-    let new = || BackupSettings {
-        schedule: Some(nightly),
-        image: RESTIC_IMAGE.to_owned(),
-        ..BackupSettings::default()
-    };
     // The address may have a new password for the server, or none, as it is shown.
     let repository = match &before {
         Some(before) if before.shown_repository() == repository => before.repository.clone(),
         Some(_) | None => repository,
     };
-    let base = before.unwrap_or_else(new);
+    let base = before.unwrap_or_else(default_settings);
     let next = BackupSettings {
         repository,
         password: password.unwrap_or(base.password),
@@ -144,6 +158,7 @@ fn next_settings(
         schedule: schedule.or(base.schedule).filter(|_| !no_schedule),
         keep: keep.unwrap_or(base.keep),
         image: image.unwrap_or(base.image),
+        test_days: base.test_days,
     };
     next.check().map_err(|(message, hint)| ApiError::user(message).hint(hint))?;
     if let Some(schedule) = &next.schedule {

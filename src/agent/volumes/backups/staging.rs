@@ -1,7 +1,6 @@
-//! Copies volumes to temporary ones on the same host. Services stay away from them for the shortest possible time, and
-//! start again whatever happens.
+//! Copies folders on one host, and keeps services away from volumes. They start again whatever happens.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::Shutdown;
@@ -16,17 +15,10 @@ use futures_util::FutureExt;
 use muster_sync::{Pass, Progress};
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_doctor::space_of;
 use muster_logic::core::{Event, Freeze};
-use muster_logic::volumes::backups::Source;
-use muster_logic::volumes::backups::together::Step;
-use muster_model::{ReplicaId, WallSeconds};
 use muster_storage::blocking;
-use muster_storage::plain_folder;
 use muster_storage::size::disk_usage;
-use muster_storage::start_gate::{STOP_TIMEOUT, await_others};
-use muster_storage::temporary::TempVolume;
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
@@ -44,60 +36,6 @@ impl Cluster {
         let result = AssertUnwindSafe(work).catch_unwind().await;
         self.core.event(Event::Frozen(BTreeMap::new())).await;
         result.unwrap_or_else(|_| Err("bug: the copy panicked".to_owned()))
-    }
-
-    /// Copies volumes to temporary ones. The services that write to them are stopped while the last changes are copied,
-    /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each
-    /// source.
-    pub(super) async fn copy_volumes(
-        &self,
-        agent: &Agent,
-        sources: &[&Source],
-        members: &BTreeSet<ReplicaId>,
-    ) -> Result<(WallSeconds, Vec<TempVolume>), String> {
-        let storage = &self.storage;
-        let (mut folders, mut copies) = (Vec::new(), Vec::new());
-        for source in sources {
-            let from = plain_folder(storage, &source.name).await?;
-            let to = TempVolume::create(storage, &source.name).await?;
-            folders.push((from, to.folder.clone()));
-            copies.push(to);
-        }
-        if let Some(shortage) = space_shortage(folders.clone(), false).await? {
-            return Err(format!(
-                "{shortage}; free some space, or set `x-backup: {{stop: false}}` to back it up while \
-                 it is in use"
-            ));
-        }
-        let names: Vec<String> =
-            sources.iter().map(|source| format!("`{}`", source.name)).collect();
-        let names = names.join(", ");
-        self.report_backup_progress(Some(format!("copying {names}"))).await;
-        copy_while_in_use(&folders).await?;
-        agent.await_barrier(self, members, Step::Ready).await?;
-        self.report_backup_progress(Some(format!("copying the final changes in {names}"))).await;
-        let frozen = sources.iter().map(|source| (source.name.clone(), Freeze::Writers));
-        let copy = async {
-            for source in sources {
-                let wait = await_others(storage, &source.name, &source.readers, STOP_TIMEOUT);
-                wait.await.map_err(|reason| format!("{reason}, so it cannot be copied"))?;
-            }
-            agent.await_barrier(self, members, Step::Stopped).await?;
-            let now = self.core.now().wall;
-            copy_all(&folders, Pass::Last).await?;
-            let _blocked = self.mover.starts.block().await;
-            for source in sources {
-                storage.verify(&source.name).await?;
-                let users = storage.volume_users(&source.name).await;
-                let users = users.map_err(|error| error.sentence())?;
-                // It may already have been starting when its service was to stop.
-                if let Some(user) = users.difference(&source.readers).next() {
-                    return Err(format!("container `{user}` was started during the copy"));
-                }
-            }
-            Ok((now, copies))
-        };
-        self.while_frozen(frozen.collect(), copy).await
     }
 }
 
@@ -145,7 +83,7 @@ pub(crate) async fn copy_all(folders: &[(PathBuf, PathBuf)], pass: Pass) -> Resu
 }
 
 /// Cancels a copy when dropped.
-struct CancelGuard(UnixStream);
+pub(super) struct CancelGuard(pub(super) UnixStream);
 
 impl Drop for CancelGuard {
     fn drop(&mut self) {

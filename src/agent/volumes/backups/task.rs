@@ -9,6 +9,7 @@ use super::settings::read;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
+use crate::rpc::calls::HostBackup;
 use muster_api::{ApiError, BackUp};
 use muster_docker::EngineError;
 use muster_logic::core::Core;
@@ -64,7 +65,7 @@ impl Agent {
             Some((schedule, next != report, at, cleanup))
         };
         let Some((schedule, is_new, at, cleanup)) = cluster.core.query(query).await? else {
-            return Ok(());
+            return self.run_due_tests(cluster, false).await;
         };
         // First, so that frequent backups do not prevent it.
         if let Some(round) = cleanup {
@@ -75,9 +76,16 @@ impl Agent {
             cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
         }
         if let Some(at) = at {
-            self.back_up_local(cluster, &BackUp::default(), true).await?;
-            let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            self.back_up_local(
+                cluster,
+                &HostBackup { request: BackUp::default(), run: Some(at) },
+                true,
+            )
+            .await?;
+            let guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| report.finished = at).await?;
+            drop(guard);
+            self.run_due_tests(cluster, true).await?;
         }
         Ok(())
     }

@@ -66,6 +66,7 @@ impl Cluster {
         if request.with_ids {
             write_line(to, &PauseStatus::Ids(ids)).await.map_err(|error| error.to_string())?;
         }
+        self.check_started(volumes).await?;
         let start = self.pause_writers(volumes).await?;
         let note = PauseStatus::Since(self.core.now().wall);
         write_line(to, &note).await.map_err(|error| error.to_string())?;
@@ -108,6 +109,16 @@ impl Cluster {
         volumes: BTreeSet<String>,
         copy: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
+        self.check_started(&volumes).await?;
+        self.while_paused_now(volumes, copy).await
+    }
+
+    /// Like [`Cluster::while_paused`], but also pauses services that have only just started.
+    pub(crate) async fn while_paused_now<T>(
+        &self,
+        volumes: BTreeSet<String>,
+        copy: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
         let _guard = self.pauses.lock.write().await;
         self.core.event(Event::Paused(volumes.clone())).await;
         let paused = async {
@@ -122,13 +133,28 @@ impl Cluster {
         result
     }
 
+    /// Returns a service that should pass its first health check before it is paused.
+    pub(crate) async fn starting_writer(
+        &self,
+        volumes: &BTreeSet<String>,
+    ) -> Result<Option<String>, String> {
+        let names = self.writers(volumes).await?;
+        let containers = self.engine.containers().await.map_err(|error| error.sentence())?;
+        Ok(self.pauses.postponed_by(&names, &containers))
+    }
+
+    async fn check_started(&self, volumes: &BTreeSet<String>) -> Result<(), String> {
+        match self.starting_writer(volumes).await? {
+            Some(name) => {
+                Err(format!("container `{name}` has not passed its first health check yet"))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Returns when the pause began.
     async fn pause_writers(&self, volumes: &BTreeSet<String>) -> Result<Instant, String> {
         let names = self.writers(volumes).await?;
-        let containers = self.engine.containers().await.map_err(|error| error.sentence())?;
-        if let Some(name) = self.pauses.postponed_by(&names, &containers) {
-            return Err(format!("container `{name}` has not passed its first health check yet"));
-        }
         self.pauses.set(names.clone()).await?;
         let start = Instant::now();
         let pause = names.iter().map(|name| self.engine.pause(name, true));

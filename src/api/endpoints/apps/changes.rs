@@ -198,7 +198,7 @@ pub enum Action {
 }
 
 /// Why a submit is rejected.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
     /// Error message.
     pub message: String,

@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::COPY_TIMEOUT;
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
-use crate::{Principal, SilentHost, StoredChanged};
+use crate::{
+    AppsRestored, BackupDownload, BackupPath, FilesRestored, Principal, Refusal, RestoreApps,
+    RestoreFiles, SilentHost, StoredChanged, VolumeContent,
+};
 use muster_model::{AppName, NotBackedUp, Retention, Schedule, Snapshot};
 
 endpoints! {
@@ -41,6 +44,34 @@ endpoints! {
         /// Restores volumes of an app and waits until its services run, or only returns what would be restored.
         fn restore_volumes(principal: &Principal, request: RestoreVolumes) -> VolumesRestored {
             POST "/v1/volumes/backups/restore", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Restores the volumes of an app despite the `problems` of its plan.
+        fn force_restore(principal: &Principal, request: RestoreVolumes) -> VolumesRestored, unsupported: "force a restore" {
+            POST "/v1/volumes/backups/restore/force", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Restores apps that the cluster does not run, or only returns the plan. Returns once their services may start.
+        fn restore_apps(principal: &Principal, request: RestoreApps) -> AppsRestored, unsupported: "restore apps" {
+            POST "/v1/volumes/backups/restore/apps", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Restores one file or folder in its volume. What it replaces is set aside.
+        fn restore_files(principal: &Principal, request: RestoreFiles) -> FilesRestored, unsupported: "restore single files" {
+            POST "/v1/volumes/backups/restore/files", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Lists a folder in a backup, or describes a file without its text.
+        fn browse_backup(principal: &Principal, request: BackupPath) -> VolumeContent, unsupported: "read backups" {
+            POST "/v1/volumes/backups/browse", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Returns a file in a backup, or a folder as a tar archive of its entries. A failure aborts the response.
+        fn download_backup(principal: &Principal, request: BackupPath) -> BackupDownload, unsupported: "read backups" {
+            POST "/v1/volumes/backups/download", Change, handler: super::recovery::download, response: Bytes;
+        }
+        /// Restores the last backups of apps beside their data, and compares the files with the repository.
+        fn test_backups(principal: &Principal, request: BackUp) -> BackupsTested, unsupported: "test backups" {
+            POST "/v1/volumes/backups/test", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Sets how often each backup is tested.
+        fn schedule_backup_tests(principal: &Principal, request: ScheduleBackupTests) -> BackupSettingsView, unsupported: "test backups" {
+            POST "/v1/volumes/backups/test/schedule", Change, timeout: CLUSTER_TIMEOUT;
         }
     }
 }
@@ -100,6 +131,9 @@ pub struct BackupSettingsView {
     pub keep: Retention,
     /// Image with restic.
     pub image: String,
+    /// Days between two test restores of each backup; 0 means none.
+    #[serde(default)]
+    pub test_days: u32,
     /// Hosts that cannot use the repository. Only known right after a change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable_from: Vec<SilentHost>,
@@ -112,6 +146,100 @@ pub struct ClusterBackups {
     pub settings: Option<BackupSettingsView>,
     /// Hosts that have made backups, by name.
     pub hosts: Vec<HostBackupsView>,
+    /// The running apps, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apps: Vec<AppBackupsView>,
+    /// Why the cluster's settings could not be saved, if the last attempt failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings_failure: Option<String>,
+}
+
+impl ClusterBackups {
+    /// Returns the failures that belong to no single volume: a subject, what is wrong, and the remedy.
+    pub fn app_problems(&self) -> Vec<(String, String, String)> {
+        let again = || "fix the cause, then run `muster backup run`".to_owned();
+        let mut all = Vec::new();
+        for AppBackupsView { app, failure, test_failure, unfinished_restore, .. } in &self.apps {
+            all.extend(failure.iter().map(|reason| {
+                (
+                    format!("{app}.definition"),
+                    format!("the definition of app `{app}` was not saved: {reason}"),
+                    again(),
+                )
+            }));
+            all.extend(test_failure.iter().map(|reason| {
+                let remedy = format!("fix the cause, then run `muster backup check {app}`");
+                (
+                    format!("{app}.test"),
+                    format!("the test restore of app `{app}` failed: {reason}"),
+                    remedy,
+                )
+            }));
+            all.extend(unfinished_restore.iter().map(|command| {
+                let remedy =
+                    format!("unless its restore is still running, continue it with `{command}`");
+                (format!("{app}.restore"), format!("app `{app}` is waiting for its data"), remedy)
+            }));
+        }
+        all.extend(self.settings_failure.iter().map(|reason| {
+            (
+                "settings".to_owned(),
+                format!("the backup of the cluster's settings failed: {reason}"),
+                again(),
+            )
+        }));
+        all
+    }
+}
+
+/// Backups of an app as a whole.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AppBackupsView {
+    /// The app.
+    pub app: AppName,
+    /// When its definition was last saved, in seconds since 1970.
+    pub saved: Option<u64>,
+    /// Why its definition could not be saved, if the last attempt failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// When its last test passed, in seconds since 1970: the oldest among its parts. `None` while a part is untested.
+    pub tested: Option<u64>,
+    /// Why the last test of a part failed, if one did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test_failure: Option<String>,
+    /// The command that continues its restore, while it waits for its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_restore: Option<String>,
+}
+
+/// `muster backup set --test-every`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleBackupTests {
+    /// Days between two test restores of each backup; 0 means none.
+    pub days: u32,
+}
+
+/// Result of `muster backup check APP`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BackupsTested {
+    /// The volumes, images and definitions of the apps.
+    pub tests: Vec<TestedBackup>,
+    /// Hosts that did not respond.
+    pub silent: Vec<SilentHost>,
+}
+
+/// The test restore of a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TestedBackup {
+    /// What was restored: a volume, a path, or a name such as `shop/definition`.
+    pub volume: String,
+    /// Apps that use it.
+    pub apps: BTreeSet<AppName>,
+    /// Name of the host that ran the test.
+    pub host: String,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// Backups of a host.
@@ -176,6 +304,9 @@ pub struct HostBackedUp {
     /// Data that is not backed up.
     #[serde(default)]
     pub left_out: BTreeSet<NotBackedUp>,
+    /// The definitions of apps and the cluster's settings, if it is this host that saves them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub definitions: Vec<SavedVolume>,
 }
 
 /// Result of the backup of a volume.
@@ -237,6 +368,9 @@ pub struct VolumesRestored {
     pub volumes: Vec<RestoredVolume>,
     /// Volumes of the app without a matching snapshot. They stay as they are.
     pub without: BTreeSet<String>,
+    /// Why the restore is refused unless it is forced. Only in a plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Refusal>,
 }
 
 /// A volume that was or would be restored.
@@ -253,6 +387,12 @@ pub struct RestoredVolume {
     /// Whether the replaced content is set aside. Hosts with older versions delete it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
+    /// Up to three earlier snapshots, newest first. With a `doubt`, the last one without it is among them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Snapshot>,
+    /// Why the snapshot may not have the data that the user wants back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

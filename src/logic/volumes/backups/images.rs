@@ -47,7 +47,9 @@ pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Image
         (*chosen == view.me).then_some(Images { source, references })
     };
     running
-        .filter(|revision| revision.intent == Intent::Run)
+        .filter(|revision| {
+            revision.intent == Intent::Run && revision.unfinished_restore().is_none()
+        })
         .filter_map(|revision| of_app(revision))
         .collect()
 }

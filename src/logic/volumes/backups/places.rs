@@ -100,9 +100,7 @@ mod tests {
             host: "h1".to_owned(),
             volume: (*volume).to_owned(),
             apps: [app()].into(),
-            size: None,
-            path: String::new(),
-            cluster: String::new(),
+            ..Snapshot::default()
         };
         let snapshots = Vec::from_iter(backups.iter().map(snapshot));
         let places = Places::new(&shop, names.iter().map(|name| (name, name)), &snapshots);

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::images;
+pub use super::locations::{Location, locations};
+use super::locations::{is_per_host, unnamed};
 use super::per_replica::replica_volumes;
 use super::places::Places;
 pub use crate::deprecated::volume_backup_restore::*;
-use crate::plan::targets::spec_of;
+
 use crate::view::ClusterView;
-use crate::volumes::folders;
+
 use crate::volumes::moves::is_changing_hosts;
 use muster_model::{
-    AppName, HostId, Liveness, Plan, Replicas, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
+    AppName, HostId, Liveness, Plan, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
 };
 
 /// Minimum number of digits to identify a snapshot.
@@ -39,6 +41,8 @@ pub struct Chosen {
     pub volumes: Vec<Restore>,
     /// Volumes without a matching snapshot, by Docker name. They stay as they are.
     pub without: BTreeSet<String>,
+    /// Those of them that should have one.
+    pub lacking: BTreeSet<String>,
     /// Images that no host has any more, and the snapshot from which this host loads them.
     pub images: Option<(BTreeSet<String>, Snapshot)>,
 }
@@ -54,6 +58,8 @@ pub struct Restore {
     pub host: HostId,
     /// The snapshot.
     pub snapshot: Snapshot,
+    /// The earlier ones that match too, oldest first.
+    pub earlier: Vec<Snapshot>,
 }
 
 /// Why nothing can be restored.
@@ -133,30 +139,15 @@ pub fn choose(
     snapshots: &[Snapshot],
 ) -> Result<Chosen, RestoreError> {
     let app = || revision.app.clone();
-    let all = revision
-        .volumes
-        .iter()
-        .flat_map(|(key, spec)| locations(view, (revision, plan), key, spec));
-    let others = unnamed(view, (revision, plan));
-    let others = others.iter().map(|(key, spec, host)| VolumeLocation {
-        key,
-        spec,
-        name: spec.name.clone(),
-        host: Some(host.clone()),
-        is_per_host: false,
-    });
-    let is_folder = |location: &VolumeLocation<'_>| {
-        location.spec.bound_path().is_some_and(|path| revision.data.folder_of(&path).is_some())
-    };
-    let mut all: Vec<VolumeLocation<'_>> =
-        all.filter(|location| !is_folder(location)).chain(others).collect();
-    let places = Places::new(revision, all.iter().map(|one| (one.key, &one.name)), snapshots);
+    let mut all = locations(view, (revision, plan));
+    let places = Places::new(revision, all.iter().map(|one| (&one.key, &one.name)), snapshots);
     let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
     let wants_images =
         !lost.is_empty() && selector.volume.as_ref().is_none_or(|one| *one == archive);
     if let Some(volume) = &selector.volume {
-        let is_wanted = |location: &VolumeLocation<'_>| {
-            [location.key, &location.spec.name, &location.name].contains(&volume)
+        let is_wanted = |location: &Location| {
+            let declared = revision.volumes.get(&location.key).map(|spec| &spec.name);
+            [&location.key, &location.name].contains(&volume) || declared == Some(volume)
         };
         if !wants_images && !all.iter().any(is_wanted) {
             let known: BTreeSet<String> = all.into_iter().map(|location| location.name).collect();
@@ -175,7 +166,8 @@ pub fn choose(
     if named.is_none() && selector.at.is_some() && selector.until.is_none() {
         return Err(RestoreError::NoSnapshot { app: app() });
     }
-    let newest = |volume: &str, host: Option<&String>| {
+    // Oldest first, and those of this cluster last.
+    let candidates = |volume: &str, host: Option<&String>| {
         let matching = snapshots.iter().filter(|snapshot| {
             let is_in_time = match named {
                 Some(named) => snapshot.id == named.id,
@@ -185,22 +177,30 @@ pub fn choose(
                 && is_in_time
                 && host.is_none_or(|host| snapshot.host == *host)
         });
-        matching.max_by_key(|snapshot| (snapshot.cluster == selector.cluster, snapshot.at)).cloned()
+        let mut matching: Vec<Snapshot> = matching.cloned().collect();
+        matching.sort_by_key(|snapshot| (snapshot.cluster == selector.cluster, snapshot.at));
+        matching
     };
-    let images = newest(&archive, selector.host.as_ref()).filter(|_| wants_images);
+    let images = candidates(&archive, selector.host.as_ref()).pop().filter(|_| wants_images);
     let mut chosen =
         Chosen { images: images.map(|snapshot| (lost, snapshot)), ..Chosen::default() };
-    for VolumeLocation { key, name: volume, host, is_per_host, .. } in all {
+    let is_selected = named.is_some() || selector.volume.is_some();
+    for Location { key, name: volume, host, is_per_host, is_excluded, is_expected } in all {
         let host_name = host.as_ref().map(|host| view.host_name(host));
         if is_per_host && selector.host.is_some() && selector.host != host_name {
             continue;
         }
         let from = if is_per_host { host_name.as_ref() } else { selector.host.as_ref() };
-        let former = || newest(places.former_name(&volume)?, from);
-        let Some(snapshot) = newest(&volume, from).or_else(former) else {
+        let former = places.former_name(&volume).map(|name| candidates(name, from));
+        let mut earlier = [former.unwrap_or_default(), candidates(&volume, from)].concat();
+        let Some(snapshot) = earlier.pop().filter(|_| is_selected || !is_excluded) else {
+            if is_expected && named.is_none() && selector.host.is_none() {
+                chosen.lacking.insert(volume.clone());
+            }
             chosen.without.insert(volume);
             continue;
         };
+        earlier.retain(|other| other.at <= snapshot.at);
         // Without a host, report it only if there is something to restore.
         let host = host.filter(|host| !view.state.is_removed(host));
         let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
@@ -211,7 +211,7 @@ pub fn choose(
             let host = if is_unique { name } else { host.to_string() };
             return Err(RestoreError::DeadHost { volume, host });
         }
-        chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
+        chosen.volumes.push(Restore { key, volume, host, snapshot, earlier });
     }
     if named.is_none()
         && let Some((folder, unused)) = places.unmatched(&chosen.without)
@@ -264,32 +264,6 @@ pub fn is_moving(
     is_leaving || is_arriving
 }
 
-/// Returns the managed folders and anonymous volumes of an app, each with its key and its host.
-fn unnamed(
-    view: &ClusterView<'_>,
-    (revision, plan): (&SealedRevision, &Plan),
-) -> Vec<(String, VolumeSpec, HostId)> {
-    let paths = folders::mounted(revision)
-        .into_iter()
-        .map(|path| (path, path, folders::host_of(revision, plan, path)));
-    let anonymous = folders::anonymous_volumes(view, revision)
-        .into_iter()
-        .map(|(name, (volume, host))| (&volume.key, name, host));
-    let spec = |name: &String| VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
-    paths
-        .chain(anonymous)
-        .map(|(key, name, host)| (key.clone(), spec(name), host.clone()))
-        .collect()
-}
-
-/// Returns true if each host has its own volume under a key.
-fn is_per_host(revision: &SealedRevision, key: &str) -> bool {
-    let mut all = revision.all_deployments();
-    all.any(|(_, deployment)| {
-        deployment.replicas == Replicas::Global && deployment.volumes().contains(key)
-    })
-}
-
 /// Returns the snapshot for a test: the last one of a volume, on each day of another.
 pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
     let mut last: BTreeMap<(&str, &str), &Snapshot> = BTreeMap::new();
@@ -299,48 +273,4 @@ pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
     }
     let day = usize::try_from(now.0 / 86_400).unwrap_or_default();
     last.values().nth(day.checked_rem(last.len())?).copied()
-}
-
-/// A volume on a host.
-struct VolumeLocation<'r> {
-    key: &'r String,
-    spec: &'r VolumeSpec,
-    /// Name in Docker.
-    name: String,
-    host: Option<HostId>,
-    /// Whether each host has its own volume with this name.
-    is_per_host: bool,
-}
-
-/// Returns the volumes under a key of the Compose file: one, or that of each replica or host.
-fn locations<'r>(
-    view: &ClusterView<'_>,
-    (revision, plan): (&'r SealedRevision, &Plan),
-    key: &'r String,
-    spec: &'r VolumeSpec,
-) -> Vec<VolumeLocation<'r>> {
-    let is_on_each = is_per_host(revision, key);
-    let location = |name: &str, host: Option<HostId>| VolumeLocation {
-        key,
-        spec,
-        name: name.to_owned(),
-        host,
-        is_per_host: is_on_each,
-    };
-    let own = replica_volumes(view, (revision, plan), key);
-    if !own.is_empty() {
-        return own.into_iter().map(|(own, host)| location(&own.name, Some(host))).collect();
-    }
-    let planned = plan.assignments.iter().filter(|assignment| {
-        let deployment = spec_of(view.state, plan, assignment);
-        !assignment.outgoing && deployment.is_some_and(|cow| cow.volumes().contains(key.as_str()))
-    });
-    let mut hosts: BTreeSet<HostId> = planned.map(|assignment| assignment.host.clone()).collect();
-    if hosts.is_empty() {
-        hosts.extend(plan.pins.get(&spec.name).cloned());
-    }
-    match is_on_each {
-        true => hosts.into_iter().map(|host| location(&spec.name, Some(host))).collect(),
-        false => vec![location(&spec.name, hosts.pop_first())],
-    }
 }

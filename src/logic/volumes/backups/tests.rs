@@ -4,8 +4,8 @@ use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
 use super::*;
 use crate::testing::{Cluster, app, bind, constraint, host, mounting, revision, templates, volume};
 use muster_model::{
-    DataLoss, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
-    ServiceRules, Snapshot, WallSeconds,
+    AWAITS_RESTORE_SUFFIX, DataChoice, DataLoss, Held, Hold, HostId, HostStandbys, Mount, Replicas,
+    RestartPolicy, Revision, ServiceRules, Snapshot, WallSeconds,
 };
 
 fn reads(name: &str) -> Mount {
@@ -22,10 +22,13 @@ fn cluster(services: &[(&str, Deployment)], change: impl FnOnce(&mut Revision)) 
     Cluster::running(1, revision)
 }
 
-/// Describes groups, such as `shop_data! shop_logs`; `!` marks volumes for which services stop.
+/// Describes groups, such as `shop_data! shop_logs`; `!` marks volumes for which services pause, and `!!` those
+/// for which they stop.
 fn groups(cluster: &Cluster) -> Vec<String> {
     let work = cluster.look(|view| work(view, &BTreeSet::new()));
-    let one = |source: &Source| format!("{}{}", source.name, if source.stops { "!" } else { "" });
+    let one = |Source { name, stops, pauses, .. }: &Source| {
+        format!("{name}{}", "!".repeat(2 * usize::from(*stops) + usize::from(*pauses)))
+    };
     let group = |group: &Group| group.volumes.iter().map(one).collect::<Vec<_>>().join(" ");
     work.groups.iter().map(group).collect()
 }
@@ -36,7 +39,7 @@ fn check(services: &[(&str, Deployment)], expected: &[&str]) {
 }
 
 #[test]
-fn writers_stop_together_for_all_their_volumes() {
+fn writers_pause_together_for_all_their_volumes() {
     check(&[("db", mounting(&[volume("data")]))], &["shop_data!"]);
     check(&[("web", mounting(&[reads("data")]))], &["shop_data"]);
     let both = mounting(&[volume("data"), volume("logs")]);
@@ -62,7 +65,7 @@ fn service_and_volume_rules_apply() {
     let dump = ServiceRules { before: vec![hook("pg_dumpall")], ..ServiceRules::default() };
     check(&db(dump.clone()), &["shop_data shop_dumps"]);
     let both = ServiceRules { volumes: rules(Some(true)), ..dump.clone() };
-    check(&db(both), &["shop_data! shop_dumps!"]);
+    check(&db(both), &["shop_data!! shop_dumps!!"]);
     let live = ServiceRules { volumes: rules(Some(false)), ..ServiceRules::default() };
     check(&db(live), &["shop_data shop_dumps"]);
     let changed = cluster(&db(dump), |revision| {
@@ -75,6 +78,8 @@ fn service_and_volume_rules_apply() {
     assert_eq!(group.callers[0].before, [hook("pg_dumpall")]);
     assert_eq!(group.volumes[0].exclude, ["*.tmp".to_owned()].into());
     assert_eq!(group.volumes.len(), 1);
+    let listed = Vec::from_iter(work.left_out.iter().map(|one| one.data.as_str()));
+    assert_eq!(listed, ["`*.tmp` in volume `shop_dumps`", "volume `shop_data`"]);
 }
 
 #[test]
@@ -86,7 +91,7 @@ fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
     let running = cluster(&[("import", import)], |_| {});
     let work = running.look(|view| work(view, &BTreeSet::new()));
     let busy = work.groups[0].busy.as_ref().map(|replica| replica.service.as_str());
-    assert_eq!((busy, work.groups[0].volumes[0].stops), (Some("import"), false));
+    assert_eq!((busy, work.groups[0].volumes[0].is_captured()), (Some("import"), false));
 }
 
 #[test]
@@ -105,6 +110,53 @@ fn nfs_volumes_and_bind_mounts_are_reported_as_excluded() {
     assert_eq!(other, Work::default());
 }
 
+#[test]
+fn data_without_a_backup_is_a_failure_until_a_user_has_excluded_it() {
+    let refused = |change: fn(&mut Revision)| {
+        let db = mounting(&[volume("plugin"), bind("/srv/photos"), bind("/tmp/cache")]);
+        let cluster = cluster(&[("db", db)], |revision| {
+            revision.volumes.get_mut("plugin").unwrap().driver = Some("lvm".to_owned());
+            change(revision);
+        });
+        let work = cluster.look(|view| work(view, &BTreeSet::new()));
+        assert_eq!((work.left_out.len(), work.groups.len()), (3, 0), "{work:?}");
+        Vec::from_iter(work.refused.into_iter().map(|(source, _)| source.name))
+    };
+    assert_eq!(refused(|_| ()), ["/srv/photos", "shop_plugin"]);
+    let one_by_one = |revision: &mut Revision| {
+        revision.data.choices.insert("/srv/photos".to_owned(), DataChoice::Exclude);
+        revision.volumes.get_mut("plugin").unwrap().backup.skip = true;
+    };
+    assert_eq!(refused(one_by_one), [""; 0]);
+    let by_service = |revision: &mut Revision| {
+        revision.deployments.values_mut().for_each(|db| db.backup.volumes.skip = true);
+    };
+    assert_eq!(refused(by_service), [""; 0]);
+}
+
+#[test]
+fn app_that_waits_for_its_data_is_not_backed_up() {
+    let waiting = cluster(&[("db", mounting(&[volume("data")]))], |revision| {
+        revision.origin.command = format!("restore shop{AWAITS_RESTORE_SUFFIX}");
+    });
+    assert_eq!(groups(&waiting), [""; 0]);
+}
+
+#[test]
+fn existing_volume_without_a_snapshot_is_lacking_unless_it_is_excluded() {
+    let names = ["cache", "data", "photos", "unused"];
+    let mut cluster = cluster(&[("db", mounting(&names.map(volume)))], |revision| {
+        revision.volumes.get_mut("cache").unwrap().backup.skip = true;
+    });
+    let existing = names[..3].iter().map(|name| format!("shop_{name}"));
+    cluster.change(1, |facts| facts.volumes = existing.collect());
+    let chosen = cluster.look(|view| {
+        let app = (view.state.winner(&app()).unwrap(), view.state.plan(&app()).unwrap());
+        choose(view, app, &SnapshotSelector::default(), &[snapshot("aaaa", 1, "name1")]).unwrap()
+    });
+    assert_eq!((chosen.without.len(), chosen.lacking), (3, ["shop_photos".to_owned()].into()));
+}
+
 /// Returns a cluster with three replicas of `db` that have volumes of their own.
 fn members(hosts: usize, rules: ServiceRules) -> Cluster {
     let mut db = mounting(&[volume("data")]);
@@ -117,7 +169,7 @@ fn members(hosts: usize, rules: ServiceRules) -> Cluster {
 }
 
 #[test]
-fn replicas_with_separate_volumes_stop_together() {
+fn replicas_with_separate_volumes_pause_together() {
     let groups_of = |cluster: &Cluster| cluster.look(|view| work(view, &BTreeSet::new())).groups;
     let one_host = members(1, ServiceRules::default());
     assert_eq!(groups(&one_host), ["data-1! data-2! data-3!"]);
@@ -176,9 +228,8 @@ fn snapshot(id: &str, at: u64, host: &str) -> Snapshot {
         host: host.to_owned(),
         volume: "shop_data".to_owned(),
         apps: [app()].into(),
-        size: None,
         path: "/shop_data".to_owned(),
-        cluster: String::new(),
+        ..Snapshot::default()
     }
 }
 

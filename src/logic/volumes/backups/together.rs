@@ -1,4 +1,4 @@
-//! Coordinates hosts that stop replicas of the same service for a backup or restore, so that all copies are from the
+//! Coordinates hosts that pause or stop replicas of the same app for a backup or restore, so that all copies are from the
 //! same moment. Otherwise, members of a clustered database could disagree about acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,13 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub use crate::deprecated::volume_backup_together::*;
-use muster_model::{AppName, HostId, ServiceName};
+use muster_model::{AppName, HostId, ServiceName, WallSeconds};
+
+/// No name of a service starts with it.
+const RUN_PREFIX: char = '@';
 
 /// Steps that hosts have completed in the backup of a service. The app's coordinator keeps them in memory.
 #[derive(Debug, Default)]
 pub struct Barriers(BTreeMap<(AppName, ServiceName), BTreeMap<HostId, Step>>);
 
 impl Barriers {
+    /// Returns what stands in for the name of a service when all hosts of an app wait for each other in one backup.
+    pub fn whole_app(run: WallSeconds) -> ServiceName {
+        ServiceName::new(format!("{RUN_PREFIX}{}", run.0))
+    }
+
     /// Notes that a host has completed a step, or `None` if it has failed. Returns true if all of `hosts` have
     /// completed the step.
     pub fn complete(
@@ -21,6 +29,11 @@ impl Barriers {
         (host, step): (&HostId, Option<Step>),
         hosts: &BTreeSet<HostId>,
     ) -> bool {
+        let is_run = |name: &ServiceName| name.as_str().starts_with(RUN_PREFIX);
+        if is_run(&service.1) {
+            self.0
+                .retain(|(app, name), _| *app != service.0 || !is_run(name) || *name >= service.1);
+        }
         let steps = self.0.entry(service).or_default();
         let Some(step) = step else {
             steps.remove(host);
@@ -41,7 +54,7 @@ impl Barriers {
 pub enum Step {
     /// Most files are copied, or restored beside the current ones.
     Ready,
-    /// The services are stopped.
+    /// The services are paused or stopped.
     Stopped,
     /// The last changes are copied, or the volumes have the restored files.
     Done,

@@ -24,6 +24,9 @@ const HOST_TREES: [&str; 8] = [
     "/var/run",
 ];
 
+/// Folders that the system cleans out.
+const TEMPORARY_TREES: [&str; 2] = ["/tmp", "/var/tmp"];
+
 /// Returns true for a path that is never copied, because each host has its own.
 pub fn is_host_path(path: &str) -> bool {
     let is_socket = matches!(path.rsplit_once('.'), Some((_, "sock" | "socket")));
@@ -31,6 +34,13 @@ pub fn is_host_path(path: &str) -> bool {
         || is_os_path(path)
         || matches!(path, "/tmp" | "/var/tmp")
         || HOST_TREES.iter().any(|tree| is_within(path, tree))
+}
+
+/// Returns true for a path of the system, and for a temporary one outside the project folder.
+pub fn is_disposable(revision: &Revision, name: &str) -> bool {
+    let is_in_project = revision.data.folder.as_ref().is_some_and(|folder| is_within(name, folder));
+    let is_temporary = TEMPORARY_TREES.iter().any(|tree| is_within(name, tree)) && !is_in_project;
+    is_path_name(name) && (is_host_path(name) || is_temporary)
 }
 
 /// Sets the kind of each path, and replaces those in a managed folder with that folder.
@@ -96,7 +106,7 @@ pub(super) fn classify(
 }
 
 /// Returns whether an app includes a path, or `None` if nobody has decided.
-pub(super) fn choice(settings: &Protection, revision: &Revision, path: &str) -> Option<bool> {
+pub(crate) fn choice(settings: &Protection, revision: &Revision, path: &str) -> Option<bool> {
     if is_host_path(path) {
         return Some(false);
     }

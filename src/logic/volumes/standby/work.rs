@@ -135,6 +135,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 && !has_old
                 && !lacks(view, from, &group)
                 && !is_on_trial(view, group.volumes.keys())
+                && revision.unfinished_restore().is_none()
                 && group.leader.is_none();
             // Until its takeover is complete, that host may have stale data under the same name.
             let is_mine = is_mine && awaits_takeover(view, group.name(), from).is_none();

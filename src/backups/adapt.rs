@@ -1,0 +1,146 @@
+//! Changes a saved revision so that it runs on the hosts that there are now.
+
+use crate::problem;
+use muster_api::Refusal;
+use muster_logic::placement::schedule::meets_constraint;
+use muster_logic::view::ClusterView;
+use muster_model::{
+    Constraint, DataChoice, Held, Hold, HostId, ImagePin, Liveness, Placement, Revision, weight,
+};
+
+/// Removes what only made sense in the cluster that saved a revision: hosts, rollouts and requests.
+pub fn detach(revision: &mut Revision) {
+    revision.jobs.retain(|_, job| job.one_off_of().is_none());
+    // The rule that included a folder may be a setting that this cluster lacks.
+    for folder in revision.data.folders().cloned().collect::<Vec<_>>() {
+        revision.data.choices.entry(folder).or_insert(DataChoice::Include);
+    }
+    revision.data.managed.clear();
+    revision.data.anchors.clear();
+    for (_, deployment) in revision.all_deployments_mut() {
+        (deployment.attempt, deployment.order, deployment.request) = (0, None, None);
+        let Placement { constraints, spread, max_replicas_per_host, platform, resources, .. } =
+            std::mem::take(&mut deployment.placement);
+        deployment.placement = Placement {
+            constraints,
+            spread,
+            max_replicas_per_host,
+            platform,
+            resources,
+            ..Placement::default()
+        };
+    }
+}
+
+/// Returns the live hosts that meet all of these constraints.
+fn suitable<'v>(
+    view: &'v ClusterView<'_>,
+    constraints: &'v [Constraint],
+) -> impl Iterator<Item = &'v HostId> {
+    let hosts = view.hosts.iter().filter(|(id, host)| {
+        host.liveness == Liveness::Alive
+            && constraints.iter().all(|one| meets_constraint(one, id, host))
+    });
+    hosts.map(|(id, _)| *id)
+}
+
+/// Drops the constraints that no host meets. Returns a note for each, and a problem unless it names a host that the
+/// cluster does not have.
+pub fn relax_constraints(
+    view: &ClusterView<'_>,
+    revision: &mut Revision,
+) -> (Vec<String>, Vec<Refusal>) {
+    let (mut notes, mut problems) = (Vec::new(), Vec::new());
+    for (service, deployment) in revision.all_deployments_mut() {
+        let kept = &mut deployment.placement.constraints;
+        for constraint in std::mem::take(kept) {
+            kept.push(constraint.clone());
+            if suitable(view, kept).next().is_some() {
+                continue;
+            }
+            kept.pop();
+            let Constraint { attribute, equal, value } = &constraint;
+            let text = format!("`{attribute} {} {value}`", if *equal { "==" } else { "!=" });
+            let is_known =
+                view.hosts.iter().any(|(id, host)| meets_constraint(&constraint, id, host));
+            if is_known || !matches!(attribute.as_str(), "node.hostname" | "node.id") {
+                let hint = "add or label a host, or drop the constraint with `--force`";
+                problems.push(problem(
+                    format!("no host meets the constraint {text} of `{service}`"),
+                    hint,
+                ));
+            }
+            notes.push(format!(
+                "`{service}` runs without the constraint {text}, which no host meets"
+            ));
+        }
+    }
+    (notes, problems)
+}
+
+/// Chooses the host for the folders of an app. Each app has its own favourite, so that they spread.
+pub fn folder_host(view: &ClusterView<'_>, revision: &Revision) -> HostId {
+    let with_paths = revision.all_deployments().filter(|(_, deployment)| deployment.has_binds());
+    let constraints: Vec<Constraint> =
+        with_paths.flat_map(|(_, it)| it.placement.constraints.clone()).collect();
+    let rank =
+        |host: &&HostId| (**host == revision.origin.host, weight(revision.app.as_str(), host));
+    suitable(view, &constraints).max_by_key(rank).unwrap_or(view.me).clone()
+}
+
+/// Keeps each image pin that a host or a registry can still satisfy.
+pub fn repin(view: &ClusterView<'_>, revision: &mut Revision) {
+    let live = || view.hosts.values().filter(|host| host.liveness == Liveness::Alive);
+    for (_, deployment) in revision.all_deployments_mut() {
+        deployment.for_each_container(|container| {
+            let pin = container.image_pin().map(|pin| {
+                let local = pin.local.filter(|it| {
+                    live().any(|host| host.facts.image_versions.contains_key(&it.version))
+                });
+                ImagePin { local, ..pin }
+            });
+            container.set_image_pin(
+                pin.filter(|pin| pin.local.is_some() || pin.digest.is_some()).as_ref(),
+            );
+        });
+    }
+}
+
+/// Returns the revision that gives an app its hosts and starts nothing.
+pub fn on_hold(revision: &Revision) -> Revision {
+    let mut held = revision.clone();
+    for deployment in held.deployments.values_mut() {
+        deployment.held = Some(Hold { state: Held::Stopped, timeout: None });
+        // A service is only placed once those that it depends on are ready.
+        deployment.depends_on.clear();
+    }
+    for job in held.jobs.values_mut() {
+        (job.manual, job.schedule) = (false, Vec::new());
+    }
+    held
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{Cluster, constraint};
+    use muster_model::testing::{deployment, revision};
+
+    #[test]
+    fn only_constraints_on_unknown_hosts_are_dropped_without_asking() {
+        let mut web = deployment("web", 1);
+        web.placement.constraints = vec![
+            constraint("node.hostname", "burnt"),
+            constraint("node.labels.disk", "ssd"),
+            constraint("node.labels.gpu", "yes"),
+        ];
+        let (mut cluster, mut saved) = (Cluster::new(2), revision(1, &[("web", web)]));
+        cluster.set_label(1, "disk", "ssd");
+        let (notes, problems) = cluster.look(|view| relax_constraints(view, &mut saved));
+        assert_eq!(notes.len(), 2);
+        let messages: Vec<String> = problems.into_iter().map(|problem| problem.message).collect();
+        assert_eq!(messages, ["no host meets the constraint `node.labels.gpu == yes` of `web`"]);
+        let left = saved.deployments.values().flat_map(|web| &web.placement.constraints);
+        assert_eq!(Vec::from_iter(left), [&constraint("node.labels.disk", "ssd")]);
+    }
+}

@@ -1,0 +1,195 @@
+//! Everything except data that is needed to run an app again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::settings::SavedObject;
+use muster_logic::state::State;
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::backups::coverage::{describe, unmanaged_paths};
+use muster_logic::volumes::backups::restore::locations;
+use muster_logic::volumes::protection::is_host_path;
+use muster_model::{
+    AppName, AppSource, ContainerSpec, Middleware, ProjectEntry, Revision, SealedRevision,
+    StoredKind, StoredName, registry_of_image,
+};
+use muster_updates::lineage::{failure, history};
+
+/// An app as a backup has it.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Definition {
+    /// What ran, with the values of its secrets.
+    pub revision: SealedRevision,
+    /// The files that it was deployed from.
+    pub source: Option<AppSource>,
+    /// The data that the backup should have.
+    pub parts: Vec<Part>,
+    /// Describes the data that users chose to leave out, or that is only read.
+    pub excluded: BTreeSet<String>,
+    /// The paths that it writes to and that nobody has decided about.
+    pub uncovered: BTreeSet<String>,
+    /// The configs, secrets and other stored objects that it uses.
+    pub objects: Vec<SavedObject>,
+}
+
+impl fmt::Debug for Definition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep secrets out of logs.
+        f.debug_struct("Definition").field("app", &self.revision.app).finish_non_exhaustive()
+    }
+}
+
+/// A volume or managed folder of an app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// Its key in the Compose file or in its labels, or its path.
+    pub key: String,
+    /// Its name in Docker, or its path.
+    pub name: String,
+    /// The name of its host, if each host has its own volume with this name.
+    pub host: Option<String>,
+    /// Whether it existed. Otherwise, it is only restored if it has a backup.
+    pub is_expected: bool,
+}
+
+impl Definition {
+    /// Returns the definition of a running app.
+    ///
+    /// # Errors
+    ///
+    /// If this host does not have all of it yet, or it is from a newer version.
+    pub fn of(view: &ClusterView<'_>, winner: &SealedRevision) -> Result<Self, String> {
+        let state = view.state;
+        let plan = view.plans.get(&winner.app).ok_or("the app has no plan yet")?;
+        let (mut parts, mut excluded, mut uncovered) =
+            (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for location in locations(view, (winner, plan)) {
+            if location.is_excluded {
+                excluded.insert(describe(&location.name));
+                continue;
+            }
+            let host =
+                location.host.filter(|_| location.is_per_host).map(|host| view.host_name(&host));
+            parts.push(Part {
+                key: location.key,
+                name: location.name,
+                host,
+                is_expected: location.is_expected,
+            });
+        }
+        for (path, gap) in unmanaged_paths(view, winner) {
+            match gap.remedy {
+                Some(_) => uncovered.insert(path),
+                None => excluded.insert(describe(&path)),
+            };
+        }
+        let mounts = containers(winner).flat_map(|container| &container.mounts);
+        let read = mounts
+            .filter(|mount| mount.read_only)
+            .filter_map(|mount| winner.mounted_path(&mount.source));
+        let read = read.filter(|path| !is_host_path(path) && winner.data.folder_of(path).is_none());
+        excluded.extend(read.map(|path| describe(&path)));
+        let source = state.source_of(winner).and_then(|(_, source)| source.with_contents(winner));
+        let revision = working_revision(state, winner)?;
+        let objects = SavedObject::all(state, |name| is_used(state, &revision, name))?;
+        Ok(Self { revision, source, parts, excluded, uncovered, objects })
+    }
+}
+
+/// Returns the JSON of a definition or of the settings.
+pub fn encode(content: &impl Serialize) -> Result<String, String> {
+    serde_json::to_string(content).map_err(|error| format!("bug: cannot encode it: {error}"))
+}
+
+/// Reverses [`encode`].
+pub fn decode<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    // The error could quote a secret.
+    serde_json::from_str(json)
+        .map_err(|_| "it is damaged, or from a newer version of muster".to_owned())
+}
+
+fn containers(revision: &Revision) -> impl Iterator<Item = &ContainerSpec> {
+    revision.all_deployments().flat_map(|(_, deployment)| deployment.containers())
+}
+
+/// Replaces the services whose update was rolled back with what runs instead.
+fn working_revision(state: &State, winner: &SealedRevision) -> Result<SealedRevision, String> {
+    let failed =
+        winner.deployments.keys().filter(|service| failure(state, winner, service).is_some());
+    let mut working = None;
+    for service in failed {
+        let earlier = history(state, &winner.app).into_iter();
+        let mut good = earlier.filter(|revision| failure(state, revision, service).is_none());
+        let Some((from, deployment)) = good.find_map(|it| Some((it, it.deployments.get(service)?)))
+        else {
+            continue;
+        };
+        let mut revision =
+            working.map_or_else(|| winner.open(), Ok).map_err(|error| error.to_string())?;
+        revision.copy_objects(from, deployment);
+        revision.deployments.entry(service.clone()).and_modify(|own| {
+            own.container.clone_from(&deployment.container);
+            own.networks.clone_from(&deployment.networks);
+        });
+        working = Some(revision);
+    }
+    Ok(working.map_or_else(|| winner.clone(), SealedRevision::new))
+}
+
+fn is_used(state: &State, revision: &Revision, name: &StoredName) -> bool {
+    let app = &revision.app;
+    match name.kind {
+        StoredKind::Config | StoredKind::Secret => {
+            revision.files().any(|file| file.stored_name().as_ref() == Some(name))
+        }
+        StoredKind::Variable => match name.as_variable() {
+            (Some(project), _) => project == *app,
+            (None, name) => {
+                containers(revision).any(|it| it.secret_variables.of_cluster.contains(name))
+            }
+        },
+        StoredKind::Login => {
+            containers(revision).any(|it| registry_of_image(&it.image) == name.name)
+        }
+        StoredKind::Ingress => {
+            Middleware::name_of(name).is_some()
+                && revision.deployments.values().any(|it| !it.routes.is_empty())
+        }
+        StoredKind::Project => match state.stored_json(name) {
+            Some(ProjectEntry::Role { app: own, .. } | ProjectEntry::Limits { app: own, .. }) => {
+                own == *app
+            }
+            Some(ProjectEntry::Volumes { .. }) | None => false,
+        },
+        StoredKind::Git => git_owner(name) == *app,
+        StoredKind::Token
+        | StoredKind::Image
+        | StoredKind::Backup
+        | StoredKind::Certificate
+        | StoredKind::Channel
+        | StoredKind::Alert
+        | StoredKind::Sink
+        | StoredKind::Dashboard
+        | StoredKind::Address
+        | StoredKind::Source => false,
+    }
+}
+
+/// Returns the app that an object about Git belongs to. For a monorepo or a webhook, that is a hash.
+pub(crate) fn git_owner(name: &StoredName) -> AppName {
+    AppName::new(name.name.split('.').next().unwrap_or_default())
+}
+
+/// Groups parts by their key.
+pub(crate) fn by_key<'p, T>(
+    all: impl Iterator<Item = (&'p Part, T)>,
+) -> BTreeMap<&'p str, Vec<(&'p Part, T)>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (part, value) in all {
+        groups.entry(part.key.as_str()).or_default().push((part, value));
+    }
+    groups
+}

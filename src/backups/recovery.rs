@@ -1,0 +1,206 @@
+//! Plans the return of an app that the cluster does not run: its revision, its snapshots, and what stands in the way.
+
+use std::collections::BTreeSet;
+
+use crate::catalog::Catalog;
+use crate::definition::{Definition, Part};
+use crate::history::{Doubts, entry, lacking};
+use crate::settings::SavedObject;
+use crate::{adapt, copy, problem, targets};
+use muster_api::{Refusal, RestoreApps, RestoreState, RestoredApp};
+use muster_logic::ingress::middlewares::default_middleware;
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::backups::coverage::describe;
+use muster_logic::volumes::backups::images;
+use muster_logic::volumes::backups::restore::locations;
+use muster_logic::volumes::running;
+use muster_model::{
+    AppName, AppSource, DefaultMiddleware, Intent, RESTORE_COMMAND, Revision, Snapshot, StoredKind,
+};
+
+/// How an app comes back.
+#[derive(Debug, Clone)]
+pub struct AppRecovery {
+    /// The plan for users.
+    pub report: RestoredApp,
+    /// What runs in the end.
+    pub revision: Revision,
+    /// The files that it was deployed from.
+    pub source: Option<AppSource>,
+    /// The stored objects that it needs.
+    pub objects: Vec<SavedObject>,
+    /// Its data, under the keys of `revision`.
+    pub parts: Vec<(Part, Snapshot)>,
+    /// The images that no host has, and the snapshot with them.
+    pub images: Option<(BTreeSet<String>, Snapshot)>,
+}
+
+/// Returns the command that repeats a request, without the name of the program.
+pub fn command(request: &RestoreApps) -> String {
+    let apps: Vec<&str> = request.apps.iter().map(AppName::as_str).collect();
+    let mut words = vec![if apps.is_empty() { "--all".to_owned() } else { apps.join(" ") }];
+    words.extend(request.name.iter().map(|name| format!("--as {name}")));
+    words.extend(request.at.iter().map(|at| format!("--at {at}")));
+    words.extend(request.force.then(|| "--force".to_owned()));
+    format!("{RESTORE_COMMAND}{}", words.join(" "))
+}
+
+/// Returns true if the cluster runs an app, other than to wait for its data.
+pub fn is_present(view: &ClusterView<'_>, app: &AppName) -> bool {
+    view.state
+        .winner(app)
+        .is_some_and(|it| it.intent == Intent::Run && it.unfinished_restore().is_none())
+}
+
+/// Returns the report of an app for which nothing is restored: it is present, or has this problem.
+pub fn skipped(app: &AppName, problem: Option<Refusal>) -> RestoredApp {
+    RestoredApp {
+        app: app.clone(),
+        state: if problem.is_some() { RestoreState::Failed } else { RestoreState::Present },
+        saved: None,
+        volumes: Vec::new(),
+        notes: Vec::new(),
+        problems: Vec::from_iter(problem),
+    }
+}
+
+impl AppRecovery {
+    /// Plans an app. `settings` are restored before it.
+    ///
+    /// # Errors
+    ///
+    /// If no option lets it come back.
+    pub fn plan(
+        view: &ClusterView<'_>,
+        (catalog, settings): (&Catalog, &[SavedObject]),
+        request: &RestoreApps,
+        definition: Definition,
+    ) -> Result<Self, Refusal> {
+        let Definition { revision: saved, source, parts, excluded, uncovered, objects } =
+            definition;
+        let mut revision =
+            saved.open().map_err(|error| problem(error.to_string(), "upgrade muster"))?;
+        let mut report = RestoredApp { state: RestoreState::Planned, ..skipped(&saved.app, None) };
+        report.saved = catalog.definition(&saved.app).map(|snapshot| snapshot.at.0);
+        adapt::detach(&mut revision);
+        let (notes, problems) = adapt::relax_constraints(view, &mut revision);
+        report.problems = problems;
+        report.notes = notes;
+        report
+            .notes
+            .extend(excluded.iter().map(|data| format!("{data} is not part of its backups")));
+        report.problems.extend(uncovered.iter().map(|path| lacking(path)));
+        let mut recovery =
+            Self { report, revision, source, objects, parts: Vec::new(), images: None };
+        if let Some(name) = &request.name {
+            let notes = copy::rename(&mut recovery.revision, name, &parts);
+            let hint = "restore it in another cluster, or single files with `--volume`";
+            recovery.report.notes.extend(notes.map_err(|message| problem(message, hint))?);
+            (recovery.report.app, recovery.source, recovery.objects) =
+                (name.clone(), None, Vec::new());
+        }
+        recovery.revision.origin.host = adapt::folder_host(view, &recovery.revision);
+        recovery.choose_data(view, catalog, request, parts);
+        recovery.choose_images(view, catalog, &saved);
+        if request.force {
+            let accepted = std::mem::take(&mut recovery.report.problems).into_iter();
+            recovery.report.notes.extend(accepted.map(|problem| problem.message));
+        }
+        recovery.check_objects(view, settings)?;
+        Ok(recovery)
+    }
+
+    fn choose_data(
+        &mut self,
+        view: &ClusterView<'_>,
+        catalog: &Catalog,
+        request: &RestoreApps,
+        parts: Vec<Part>,
+    ) {
+        let in_use = used_by_others(view, &self.revision.app);
+        let mut chosen = Vec::new();
+        for part in parts {
+            let candidates = catalog.snapshots.iter().filter(|snapshot| {
+                snapshot.volume == part.name
+                    && part.host.as_ref().is_none_or(|host| snapshot.host == *host)
+            });
+            let mut earlier: Vec<Snapshot> = candidates.cloned().collect();
+            let key = request
+                .name
+                .as_ref()
+                .map_or_else(|| part.key.clone(), |name| copy::key_of(&part, name));
+            let part = Part { key, ..part };
+            let name = targets::name_of(&self.revision, &part);
+            match earlier.pop() {
+                _ if in_use.contains(&name) => {
+                    self.report.notes.push(format!(
+                        "{} is left as it is, because another app uses it",
+                        describe(&name)
+                    ));
+                }
+                Some(snapshot) => chosen.push((part, name, snapshot, earlier)),
+                None => self.report.problems.extend(part.is_expected.then(|| lacking(&part.name))),
+            }
+        }
+        let mut doubts =
+            Doubts::new(&catalog.snapshots, chosen.iter().map(|(_, _, snapshot, _)| snapshot));
+        for (part, name, snapshot, earlier) in &chosen {
+            let mut volume = doubts.review(name, snapshot, earlier);
+            volume.replaces = view.volume_host(name).is_some();
+            volume.sets_aside = true;
+            self.report.volumes.push(volume);
+            self.parts.push((part.clone(), snapshot.clone()));
+        }
+        if request.at.is_none() {
+            self.report.problems.extend(doubts.problems);
+        }
+    }
+
+    fn choose_images(&mut self, view: &ClusterView<'_>, catalog: &Catalog, saved: &Revision) {
+        let (lost, name) = (images::lost(view, saved), images::snapshot_name(view, &saved.app));
+        let snapshot = catalog.snapshots.iter().rfind(|snapshot| snapshot.volume == name);
+        if let Some(snapshot) = snapshot.filter(|_| !lost.is_empty()) {
+            self.report.volumes.push(entry(&name, snapshot));
+            self.images = Some((lost, snapshot.clone()));
+        }
+    }
+
+    /// A site must not come back without the login that it had.
+    fn check_objects(
+        &mut self,
+        view: &ClusterView<'_>,
+        settings: &[SavedObject],
+    ) -> Result<(), Refusal> {
+        let differing = self
+            .objects
+            .iter()
+            .filter(|it| it.conflicts(view.state) && it.name.kind != StoredKind::Git);
+        let notes = differing
+            .map(|it| format!("the cluster keeps its own {}, which differs", it.describe()));
+        self.report.notes.extend(notes);
+        let mut routes =
+            self.revision.deployments.values().flat_map(|deployment| &deployment.routes);
+        let has_default = match default_middleware(view.state) {
+            Some(default) => default.name.is_some(),
+            None => settings.iter().any(|object| object.name == DefaultMiddleware::stored_name()),
+        };
+        if routes.any(|route| route.filters.has_default) && !has_default {
+            let message = "its sites were behind the default middleware, and this cluster has none"
+                .to_owned();
+            return Err(problem(
+                message,
+                "set one with `muster ingress`, or restore it with `muster restore --all`",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the volumes and folders of the other apps that run.
+pub fn used_by_others(view: &ClusterView<'_>, app: &AppName) -> BTreeSet<String> {
+    let others =
+        running(view).filter(|other| other.app != *app && other.unfinished_restore().is_none());
+    let planned = others.filter_map(|other| Some((other, *view.plans.get(&other.app)?)));
+    let all = planned.flat_map(|other| locations(view, other));
+    all.filter(|location| location.host.is_some()).map(|location| location.name).collect()
+}
