@@ -3,6 +3,7 @@
 .PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
 .PHONY: clean protect-check site pictures chaos lint lint-files rustdoc release check-clients kubernetes-programs journeys
+.PHONY: test-recovery
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -22,6 +23,7 @@ SECONDS ?= 60
 PART ?=
 EXAMPLE ?=
 APPS ?=
+REPOSITORIES ?=
 TESTS ?=
 PLATFORMS ?=
 FIREWALLS ?= ufw firewalld
@@ -43,6 +45,7 @@ group-upgrade = test(/::upgrade_from_/)
 GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
 # The parts of `make test-all`.
 PARTS = test rustdoc site check-clients $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
+PARTS += test-recovery
 .PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
@@ -121,6 +124,9 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 
 journeys: setup $(if $(MUSTER),,build) ## Install, update, break and restore real apps on Debian 13: APPS="gitea minio"
 	@python3 -B -m tests.journeys $(APPS)
+
+test-recovery: setup $(if $(MUSTER),,build) ## Destroy all machines, and restore real apps on new ones: REPOSITORIES="folder sftp s3"
+	@python3 -B -m tests.journeys --recover $(REPOSITORIES)
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)

@@ -1,6 +1,7 @@
 """Takes real apps through their life on machines that `muster host add` sets up, from a laptop.
 
 usage: python3 -m tests.journeys [APP…]    (`make journeys`)
+       python3 -m tests.journeys --recover [REPOSITORY…]    (`make test-recovery`)
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ import sys
 from tests.behave.lab import REPOSITORY
 from tests.examples.cluster import check, eventually
 
+from . import recovery
 from .apps import APPS, App
 from .machines import Machines
+from .repositories import REPOSITORIES
 
 VOLUMES, UNPLUGGED = "/var/lib/docker/volumes", "/var/lib/docker/unplugged"
 
 
 def install(app: App) -> None:
+    app.copy_project()
     app.install()
     app.write("first")
     check(app.read() == {"first"}, f"{app.name} serves when `up` returns")
@@ -109,12 +113,22 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     parser = argparse.ArgumentParser("journeys", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="APP", help=f"some of {', '.join(APPS)} (all)")
-    names = parser.parse_args().names or list(APPS)
+    parser.add_argument(
+        "--recover", nargs="*", choices=REPOSITORIES, help="destroy all machines, and restore from these (all)"
+    )
+    arguments = parser.parse_args()
+    muster = pathlib.Path(os.environ.get("MUSTER") or REPOSITORY / "target/debug/muster")
+    if arguments.recover is not None:
+        if arguments.names:
+            parser.error("--recover always takes all apps")
+        recovery.journey(muster, REPOSITORY / "target/recovery", arguments.recover or list(REPOSITORIES))
+        return
+    names = arguments.names or list(APPS)
     if unknown := set(names) - set(APPS):
         parser.error(f"unknown app: {', '.join(unknown)}; choose from {', '.join(APPS)}")
     results = REPOSITORY / "target/journeys"
     print(f"journeys: the commands and their output are in {results}/commands.log", flush=True)
-    with Machines(pathlib.Path(os.environ.get("MUSTER") or REPOSITORY / "target/debug/muster"), results) as machines:
+    with Machines(muster, results) as machines:
         journey(machines, [APPS[name](machines) for name in names])
     print("journeys: all passed")
 

@@ -26,8 +26,11 @@ class App(abc.ABC):
 
     def __init__(self, machines: Machines) -> None:
         self.machines, self.folder = machines, machines.results / self.name
-        self.server = f"{address(2)}:{self.port}"
-        shutil.copytree(HERE / "projects" / self.name, self.folder)
+        self.server = f"{address(machines.numbers[1])}:{self.port}"
+        self.folder.mkdir()
+
+    def copy_project(self) -> None:
+        shutil.copytree(HERE / "projects" / self.name, self.folder, dirs_exist_ok=True)
 
     def muster(self, *words: object) -> str:
         return self.machines.muster(self.folder, *words).success(f"{self.name}: muster {words[0]}")

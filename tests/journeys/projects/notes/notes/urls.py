@@ -3,6 +3,7 @@ from django.urls import path
 
 from .models import Note
 from .tasks import QUEUE, store
+from .uploads import uploads
 
 
 def notes(request: HttpRequest) -> JsonResponse:
@@ -11,4 +12,4 @@ def notes(request: HttpRequest) -> JsonResponse:
     return JsonResponse({"notes": list(Note.objects.values())})
 
 
-urlpatterns = [path("", notes)]
+urlpatterns = [path("", notes), path("uploads", uploads)]
