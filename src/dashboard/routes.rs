@@ -2,17 +2,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
 use axum::body::Body;
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, Path, Request, State, WebSocketUpgrade};
+use axum::extract::{DefaultBodyLimit, FromRequest, Path, Request, State, WebSocketUpgrade};
 use axum::http::header::{self, HeaderMap, HeaderName};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Extension, Json, Router};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
@@ -21,10 +22,12 @@ use super::{files, shell};
 use muster_api::builds::BUILD_HEADER;
 use muster_api::console::CONSOLE_HEADER;
 use muster_api::router::browser_paths;
-use muster_api::{ApiError, SignIn, forbidden};
+use muster_api::{ApiError, RestoreFiles, SignIn, forbidden};
 
 /// Maximum size of a request to sign in, in bytes.
 const SIGN_IN_MAX: usize = 1024;
+/// This request responds only once a whole folder is restored, which can outlast the timeout of a relayed request.
+const RESTORE_FILES_PATH: &str = "/v1/volumes/backups/restore/files";
 
 /// Headers of every response. The terminal sets styles of its own.
 const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
@@ -102,13 +105,16 @@ fn token(headers: &HeaderMap) -> &str {
     value.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default()
 }
 
+fn invalid_request(error: &JsonRejection) -> ApiError {
+    ApiError::user(format!("invalid request: {error}"))
+}
+
 async fn sign_in(
     State(shared): State<Shared>,
     Extension(browser): Extension<Browser>,
     request: Result<Json<SignIn>, JsonRejection>,
 ) -> Result<Response, ApiError> {
-    let Json(SignIn { code }) =
-        request.map_err(|error| ApiError::user(format!("invalid request: {error}")))?;
+    let Json(SignIn { code }) = request.map_err(|error| invalid_request(&error))?;
     Ok(Json(shared.sessions.sign_in(&code, browser.address).await?).into_response())
 }
 
@@ -143,6 +149,11 @@ async fn forward(
         let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
         return Ok((StatusCode::UNAUTHORIZED, challenge, Json(no_session())).into_response());
     };
+    if head.method == Method::POST && head.uri.path() == RESTORE_FILES_PATH {
+        let request = Json::<RestoreFiles>::from_request(Request::from_parts(head, body), &());
+        let Json(request) = request.await.map_err(|error| invalid_request(&error))?;
+        return Ok(Json(client.restore_files(&request).await.map_err(api_error)?).into_response());
+    }
     let mut request = Request::new(body);
     // The client needs the body of an error. This server leaves it out again.
     let method = if head.method == Method::HEAD { Method::GET } else { head.method };
@@ -154,5 +165,32 @@ async fn forward(
     }
     let response = client.relay(request).await.map_err(api_error)?;
     let session_end = session::ended(shared.sessions, token.to_owned(), browser.address);
-    Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(session_end))))
+    Ok(response.map(|body| abort_on(session_end, body)))
+}
+
+/// Returns a body that fails if `end` completes first. A normal end would make a partial download look complete.
+fn abort_on(end: impl Future<Output = ()> + Send + 'static, body: Body) -> Body {
+    let mut chunks = body.into_data_stream().take_until(Box::pin(end));
+    Body::from_stream(stream::poll_fn(move |context| {
+        let next = ready!(chunks.poll_next_unpin(context));
+        let ended = chunks.take_result();
+        Poll::Ready(next.or(ended.map(|()| Err(axum::Error::new("the session has ended")))))
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future;
+
+    use axum::body::{Bytes, to_bytes};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn response_fails_only_if_its_session_ends_first() {
+        let whole = abort_on(future::pending(), Body::from("all"));
+        assert_eq!(to_bytes(whole, usize::MAX).await.unwrap(), "all");
+        let unfinished = Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>());
+        assert!(to_bytes(abort_on(future::ready(()), unfinished), usize::MAX).await.is_err());
+    }
 }

@@ -8,7 +8,10 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from .browser import PAGE
+from playwright.sync_api import Page, expect
+
+from . import samples
+from .browser import DESKTOP, MARKUP, PAGE, BrowserTest, heading, visit
 from .samples import Json
 
 # The same as the agent's.
@@ -28,12 +31,20 @@ class Stream:
     batches: Callable[[], Iterable[list[Json]]]
 
 
+@dataclass
+class Download:
+    """Sends bytes without a length. If it `is_aborted`, the connection closes before the last chunk."""
+
+    content: bytes
+    is_aborted: bool = False
+
+
 class FakeAgent(ThreadingHTTPServer):
     request_queue_size = 64
 
     def __init__(self, responses: Json) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
-        # JSON, a `Refusal` or a `Stream` by path.
+        # JSON, a `Refusal`, a `Stream` or a `Download` by path.
         self.responses = responses
         # Paths and bodies of all API requests.
         self.requests: list[tuple[str, Any]] = []
@@ -70,6 +81,16 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append((path, json.loads(body or "null")))
         response = self.server.responses.get(path, Refusal(404, f"no sample for {path}"))
+        if isinstance(response, Download):
+            self.protocol_version = "HTTP/1.1"
+            self.send_response(200)
+            self.send_header("Content-Type", "application/octet-stream")
+            self.send_header("Transfer-Encoding", "chunked")
+            self.send_header("Connection", "close")
+            self.end_headers()
+            end = b"" if response.is_aborted else b"0\r\n\r\n"
+            self.wfile.write(b"%x\r\n%b\r\n" % (len(response.content), response.content) + end)
+            return
         self.begin(response.status if isinstance(response, Refusal) else 200, "application/json")
         if isinstance(response, Stream):
             for batch in response.batches():
@@ -86,3 +107,15 @@ class Handler(BaseHTTPRequestHandler):
 
     def log_message(self, format: str, *args: Any) -> None:
         pass
+
+
+class FakeAgentTest(BrowserTest):
+    def start(self, responses: Json, view: str = "", size: tuple[int, int] = DESKTOP) -> Page:
+        responses.setdefault("/v1/logs", Stream(lambda: [[samples.log_line(0, f"\x1b[31m{MARKUP}\x1b[0m")]]))
+        responses.setdefault("/v1/events", Stream(lambda: [[samples.event(MARKUP)]]))
+        self.agent = FakeAgent(responses)
+        self.addCleanup(self.agent.stop)
+        page = self.open(self.agent.link, size)
+        expect(heading(page, "Overview")).to_be_visible()
+        visit(page, view)
+        return page

@@ -149,6 +149,31 @@ def troubled(text: str) -> Json:
     }
 
 
+def snapshot(letter: str, volume: str, run: int, files: int) -> Json:
+    """Returns a snapshot of `shop`, whose id repeats `letter`."""
+    names = {"id": letter * 64, "volume": volume, "host": "h1", "apps": ["shop"], "path": f"/{volume}"}
+    return {**names, "at": run, "run": run, "size": 1024 * files, "files": files}
+
+
+def backed_up() -> Json:
+    """Returns a healthy cluster with two backups of two volumes. `shop_data` has lost files in between."""
+    now = int(time.time())
+    volume = {"name": "shop_data", "size": 2048, "containers": ["shop-db-1"], "apps": ["shop"]}
+    settings = {"repository": "/mnt/nas", "schedule": None, "keep": {"daily": 7}, "test_days": 30}
+    apps = [{"app": "shop", "saved": now - 7200, "tested": now - 3 * 86400}]
+    return {
+        **healthy(1, {"shop": {"db": 1}}),
+        "/v1/volumes": {"hosts": [{"host": "h1", "volumes": [volume]}], "silent": []},
+        "/v1/volumes/backups": {"settings": settings, "hosts": [], "apps": apps},
+        "/v1/volumes/backups/snapshots": [
+            snapshot("a", "shop_data", 1_790_000_000, 900),
+            snapshot("b", "shop_index", 1_790_000_000, 5),
+            snapshot("c", "shop_data", 1_790_086_400, 2),
+            snapshot("d", "shop_index", 1_790_086_400, 5),
+        ],
+    }
+
+
 def log_line(n: int, text: str) -> Json:
     """Returns an item of a log stream. Each `n` is 0.1 ms later."""
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(1_700_000_000 + n // 10_000))

@@ -5,11 +5,11 @@ import re
 import time
 from collections.abc import Iterator
 
-from playwright.sync_api import Page, expect
+from playwright.sync_api import expect
 
 from . import samples
-from .browser import DESKTOP, MARKUP, PHONE, BrowserTest, button, card, confirm, heading, link, visit
-from .fake_agent import FakeAgent, Refusal, Stream
+from .browser import DESKTOP, MARKUP, PHONE, button, card, confirm, heading, link, visit
+from .fake_agent import FakeAgentTest, Refusal, Stream
 from .samples import Json
 
 # Each view, and a text that shows it has loaded.
@@ -43,17 +43,7 @@ WATCH_TASKS = """() => {
 }"""
 
 
-class WithFakeAgent(BrowserTest):
-    def start(self, responses: Json, view: str = "", size: tuple[int, int] = DESKTOP) -> Page:
-        responses.setdefault("/v1/logs", Stream(lambda: [[samples.log_line(0, f"\x1b[31m{MARKUP}\x1b[0m")]]))
-        responses.setdefault("/v1/events", Stream(lambda: [[samples.event(MARKUP)]]))
-        self.agent = FakeAgent(responses)
-        self.addCleanup(self.agent.stop)
-        page = self.open(self.agent.link, size)
-        expect(heading(page, "Overview")).to_be_visible()
-        visit(page, view)
-        return page
-
+class WithFakeAgent(FakeAgentTest):
     def check_all_views(self, size: tuple[int, int]) -> None:
         page = self.start(samples.troubled(MARKUP), size=size)
         for view, text in VIEWS.items():

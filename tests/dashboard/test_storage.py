@@ -1,10 +1,12 @@
 """Backups, restores, moves and the file browser, on a real cluster of two hosts with restic."""
 
 import hashlib
+import re
+import tarfile
 import time
 from typing import Any
 
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Download, Locator, Page, expect
 
 from .browser import DESKTOP, MARKUP, PHONE, REPOSITORY, TIMEOUT_MS, button, card, confirm, link, visit
 from .lab import LabTest, lab, muster
@@ -18,6 +20,15 @@ WIKI = """services:
   web: {image: "busybox:1", command: sleep 1d, stop_signal: SIGKILL, volumes: ["./pages:/pages", "keys:/keys"]}
 volumes: {keys: {}}
 """
+DIARY = """services:
+  web:
+    image: busybox:1
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: [days:/days]
+    deploy: {placement: {constraints: [node.hostname==h2]}}
+volumes: {days: {}}
+"""
 FILES = f"""cd /photos && mkdir 'trip #1?' && echo '{MARKUP}' >'trip #1?/page.html' && touch empty &&
 head -c 2500000 /dev/urandom >beach.jpg && ln -s /etc outside && mkfifo pipe"""
 REQUEST = """async ([path, body]) => {
@@ -26,13 +37,13 @@ REQUEST = """async ([path, body]) => {
 }"""
 
 
-def shell(line: str) -> str:
-    """Runs a command in `album` as soon as that is running."""
+def shell(line: str, app: str = "album") -> str:
+    """Runs a command in an app as soon as that is running."""
     deadline = time.monotonic() + TIMEOUT_MS / 1000
-    while not muster("ps", "-p", "album", "--quiet", "--status", "running"):
-        assert time.monotonic() < deadline, muster("ps", "-p", "album", "--all")
+    while not muster("ps", "-p", app, "--quiet", "--status", "running"):
+        assert time.monotonic() < deadline, muster("ps", "-p", app, "--all")
         time.sleep(0.2)
-    return muster("exec", "-T", "-p", "album", "web", "sh", "-c", line)
+    return muster("exec", "-T", "-p", app, "web", "sh", "-c", line)
 
 
 def request(page: Page, path: str, **body: Any) -> str:
@@ -132,6 +143,99 @@ class Storage(LabTest):
         self.await_task(page, "plan is out of date", "failed")
         self.assertEqual(notes(), ["first", "first"])
 
+    def deploy_with_files(self, app: str, line: str) -> None:
+        self.deploy(app, DIARY)
+        self.addCleanup(muster, "down", "-p", app, "--volumes")
+        shell(f"cd /days && {line}", app)
+        muster("backup", "run", app)
+
+    def test_a_doubtful_backup_is_only_offered_once_it_is_chosen(self) -> None:
+        self.deploy_with_files("journal", "for n in $(seq 200); do echo day $n >$n; done")
+        shell("cd /days && rm ?? ???", "journal")
+        muster("backup", "run", "journal")
+        page = self.storage()
+        button(page, "Restore journal_days").click()
+        dialog, backup = page.get_by_role("dialog"), page.get_by_role("combobox", name="Backup")
+        for data in ["All volumes of journal", "Only this volume"]:
+            page.get_by_role("combobox", name="Data").select_option(label=data)
+            expect(page.get_by_role("table", name="Plan").get_by_role("cell").last).to_have_text("9")
+            expect(page.get_by_role("table", name="Earlier backups").get_by_role("cell").last).to_have_text("200")
+            expect(button(dialog, "Restore")).to_be_disabled()
+            expect(dialog).to_contain_text(re.compile("journal_days is doubtful.*Choose an earlier backup above"))
+            self.assert_accessible(page, "storage-doubtful")
+            backup.select_option(index=1)
+            expect(button(dialog, "Restore")).to_be_enabled()
+        backup.select_option(index=2)
+        expect(page.get_by_role("table", name="Plan").get_by_role("cell").last).to_have_text("200")
+        confirm(page, "will be replaced", "Restore")
+        self.await_task(page, "Restore of journal_days")
+        self.assertEqual(shell("ls /days | wc -l", "journal"), "200")
+
+        muster("backup", "check", "journal")
+        saved_and_tested = card(page, "Backups").get_by_role("row", name="journal").get_by_role("cell")
+        expect(saved_and_tested).to_contain_text([" ago", " ago"])
+
+    def test_files_of_an_earlier_backup_are_downloaded_and_restored_in_place(self) -> None:
+        def days() -> list[str]:
+            return shell("cd /days && cat 'may #1?/a' 'may #1?/b' june", "diary").split()
+
+        def save(label: str) -> Download:
+            with page.expect_download() as started:
+                button(page, label).click()
+            return started.value
+
+        self.deploy_with_files("diary", "mkdir 'may #1?' && echo old | tee 'may #1?/a' 'may #1?/b' june")
+        shell("cd /days && echo new | tee 'may #1?/a' 'may #1?/b' 'may #1?/c' june", "diary")
+        muster("backup", "run", "diary")
+        page = self.storage()
+        link(page, "Browse backups").click()
+        link(card(page, "Volumes in the repository"), "diary_days").click()
+        link(page, "may #1?/").click()
+        expect(page.get_by_role("rowheader")).to_have_text(["a", "b", "c"])
+        page.get_by_role("combobox", name="Backup").select_option(index=1)
+        expect(page.get_by_role("rowheader")).to_have_text(["a", "b"])
+        self.check_widths(page, "backup-folder")
+        archive = save("Download as .tar")
+        self.assertEqual(archive.suggested_filename, "may #1_.tar")
+        with tarfile.open(archive.path()) as tar:
+            self.assertEqual(tar.getnames(), ["a", "b"])
+
+        page.get_by_role("searchbox").fill("A")
+        expect(page.get_by_role("rowheader")).to_have_text(["a"])
+        link(page, "a").click()
+        self.assertEqual(save("Download").path().read_text(), "old\n")
+        button(page, "Restore in place").click()
+        self.check_widths(page, "backup-restore-file")
+        confirm(page, "may #1?/a in diary_days will be replaced", "Restore")
+        expect(page.get_by_text("what it replaced is in volume")).to_be_visible()
+        self.assertEqual(days(), ["old", "new", "new"])
+
+        shell("rm -r /days/may*", "diary")
+        link(page, "may #1?").click()
+        expect(page.get_by_role("rowheader")).to_have_text(["a", "b"])
+        button(page, "Restore in place").click()
+        confirm(page, "may #1? in diary_days", "Restore")
+        self.assertEqual(days(), ["old", "old", "new"])
+
+    def test_a_download_from_a_damaged_backup_fails_and_saves_nothing(self) -> None:
+        known = set(self.folder.glob("nas/data/*/*"))
+        self.deploy_with_files("scans", "head -c 12000000 /dev/urandom >scan")
+        pack = max(set(self.folder.glob("nas/data/*/*")) - known, key=lambda file: file.stat().st_size)
+        content = pack.read_bytes()
+        self.addCleanup(pack.write_bytes, content)
+        # Near the end, so that the response has begun when restic fails.
+        at = len(content) - 100_000
+        pack.write_bytes(content[:at] + bytes(64) + content[at + 64 :])
+        page = self.storage()
+        saved: list[Download] = []
+        page.on("download", lambda download: saved.append(download))
+        visit(page, "storage/scans_days/h2?path=scan")
+        link(page, "Open in backups").click()
+        expect(card(page, "Files")).to_contain_text("Files in backups have no preview")
+        button(page, "Download").click()
+        expect(page.get_by_role("alert")).to_contain_text("nothing was saved")
+        self.assertEqual(saved, [])
+
     def test_a_move_takes_the_data_along_and_outlasts_its_tab(self) -> None:
         def files_on(host: str) -> str:
             container = lab("exec", host, "docker", "ps", "--quiet", "--filter", "name=album-web")
@@ -143,7 +247,7 @@ class Storage(LabTest):
         button(page, "Move album_photos").click()
         expect(page.get_by_role("dialog")).to_contain_text("album_index, album_photos from h2 to h1")
         self.assert_accessible(page, "storage-move")
-        self.confirm_and_close(page, "web/1", "Move")
+        self.confirm_and_close(page, "stop for the last changes", "Move")
 
         page = self.storage(size=PHONE)
         self.await_task(page, "Move of album_photos to h1")
@@ -207,6 +311,9 @@ class Storage(LabTest):
         page = self.storage("vera", "viewer")
         expect(link(page, "album_photos").or_(button(page, "Move album_photos"))).to_have_count(0)
         check_denied("album_photos", "h2", "viewer")
+        expect(link(page, "Browse backups")).to_have_count(0)
+        for path in ["browse", "download", "restore/files"]:
+            self.assertRegex(request(page, f"backups/{path}", app="album", snapshot="abcd"), "^403 .*viewer")
 
         muster("project", "grant", "album", "mia", "deployer")
         muster("project", "grant", "wiki", "mia", "viewer")

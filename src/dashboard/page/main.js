@@ -1,7 +1,7 @@
 // Starts the page: signs in, and chooses the view.
 
 import { session, signIn } from "./lib/api.js";
-import { seesCluster, useMe } from "./lib/cluster.js";
+import { changesCluster, seesCluster, useMe } from "./lib/cluster.js";
 import { ME, prefetch } from "./lib/poll.js";
 import { route, takeCode } from "./lib/route.js";
 import { Shared, html, render, toast, useErrorBoundary, useShared } from "./lib/ui.js";
@@ -31,7 +31,8 @@ function View({ me, at }) {
     loadOthers();
     return html`<${Empty}>Loading…<//>`;
   }
-  const Chosen = at.section === "hosts" && !seesCluster(me) ? null : loaded.views.choose(at);
+  const isHidden = (at.section === "hosts" && !seesCluster(me)) || (at.section === "backups" && !changesCluster(me));
+  const Chosen = isHidden ? null : loaded.views.choose(at);
   if (Chosen) return html`<${Chosen} me=${me} ...${at} />`;
   return html`<${Page} title="Page not found"><${Empty}>This page does not exist, or your role does not include it.<//><//>`;
 }

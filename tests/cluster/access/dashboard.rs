@@ -37,6 +37,11 @@ fn page_shows_every_view_and_state_of_a_fake_agent() {
     unittest(&["tests.dashboard.test_page", "tests.dashboard.test_files"], &[]);
 }
 
+#[test]
+fn page_shows_failed_backups_and_downloads_of_a_fake_agent() {
+    unittest(&["tests.dashboard.test_backups"], &[]);
+}
+
 fn on_cluster(module: &str, images: &[&str]) {
     let cluster = Cluster::with_images(2, images);
     unittest(&[module], &[("MUSTER_LAB_NAME", cluster.name())]);

@@ -96,18 +96,5 @@ export const postSlowly = (path, body) => json("POST", path, body, TRANSFER_TIME
 /** Like `get`, for a response that needs a server outside the cluster. */
 export const getSlowly = (path) => json("GET", path, undefined, CHANGE_TIMEOUT_MS);
 
-/** Saves the response to a POST as a file, but only if it is complete. */
-export async function download(path, body, name, signal) {
-  const response = await send("POST", path, body, signal);
-  const blob = await response.blob().catch(() => null);
-  if (blob?.size !== Number(response.headers.get("Content-Length"))) {
-    throw new ApiError(0, "the file changed or the connection broke, so nothing was saved", "try again; stop the app if it keeps writing to the file");
-  }
-  const href = URL.createObjectURL(blob);
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  // Some browsers read it only after the person has chosen a folder.
-  setTimeout(() => URL.revokeObjectURL(href), CHANGE_TIMEOUT_MS);
-}
-
 /** Returns the path of an app in the API. */
 export const appPath = (app, rest = "") => `/v1/apps/${encodeURIComponent(app)}${rest}`;

@@ -34,6 +34,9 @@ export function duration(seconds) {
 /** Returns `5 min ago` or `in 3 days`. */
 export const relative = (at, now) => (at > now + 5 ? `in ${duration(at - now)}` : `${duration(now - at)} ago`);
 
+/** Returns the local date and time for seconds since 1970. */
+export const date = (at) => new Date(at * 1000).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
 /** Returns the local time of day for seconds since 1970. */
 export function clock(at) {
   const date = new Date(at * 1000);

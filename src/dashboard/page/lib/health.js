@@ -141,13 +141,23 @@ export function siteProblems(ingress, now) {
   });
 }
 
-export function backupProblems(backups) {
-  const problem = (tone, title, text) => ({ tone, title, text, link: href("storage") });
-  return backups.hosts.flatMap(({ host, problem: text, volumes }) => [
-    ...(text ? [problem("warn", `Host \`${host}\` cannot remove old backups`, text)] : []),
-    ...volumes.filter((one) => one.failure).map((one) => problem("bad", `The backup of \`${one.volume}\` failed`, one.failure)),
-  ]);
+export function backupProblems({ hosts, apps = [], settings_failure: settingsFailure }) {
+  const problem = (tone, title, text) => text && { tone, title, text, link: href("storage") };
+  return [
+    ...hosts.flatMap(({ host, problem: text, volumes }) => [
+      problem("warn", `Host \`${host}\` cannot remove old backups`, text),
+      ...volumes.map(({ volume, failure }) => problem("bad", `The backup of \`${volume}\` failed`, failure)),
+    ]),
+    ...apps.flatMap(({ app, failure, test_failure: testFailure, unfinished_restore: command }) => [
+      problem("bad", `The backup of the definition of \`${app}\` failed`, failure),
+      problem("bad", `The test restore of \`${app}\` failed`, testFailure),
+      problem("warn", `The restore of \`${app}\` is unfinished`, command && unfinishedHint(command)),
+    ]),
+    problem("bad", "The backup of the cluster's settings failed", settingsFailure),
+  ].filter(Boolean);
 }
+
+export const unfinishedHint = (command) => `its services wait for their data; if the restore was interrupted, continue it with \`${command}\``;
 
 export function gitProblems({ app, error, pending_commit: pending, drift }) {
   const problem = (tone, title, text) => ({ tone, title, text, link: href("apps", app, "project") });

@@ -9,6 +9,8 @@ import { html, recall, remember, toast, useEffect, useShared } from "../lib/ui.j
 import { ErrorNotice, Icon, Notice, Text } from "./basics.js";
 
 const SECTIONS = ["overview", "apps", "hosts", "sites", "storage", "events"];
+/** Sections without a link of their own, and the link that is marked instead. */
+const PARENTS = new Map([["deploy", "apps"], ["updates", "apps"], ["git", "apps"], ["backups", "storage"]]);
 const TOAST_MS = 8000;
 
 const root = document.documentElement;
@@ -29,7 +31,7 @@ const Brand = () => html`<span class="brand">
 
 export function Frame({ me, outage, section, children }) {
   const sections = SECTIONS.filter((name) => name !== "hosts" || seesCluster(me));
-  const current = ["deploy", "updates", "git"].includes(section) ? "apps" : section || "overview";
+  const current = PARENTS.get(section) ?? (section || "overview");
   return html`<div class="frame ${outage ? "stale" : ""}">
     <header>
       <button class="skip" onClick=${() => document.querySelector("h1")?.focus()}>Skip to content</button>

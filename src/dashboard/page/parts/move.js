@@ -26,7 +26,7 @@ async function preview(request) {
     })),
     ...(plan.notes ?? []).map((note) => ({ ...note, severity: "note" })),
   ];
-  // The planner moves no replica to a host with an outdated copy, so its plan is empty until that is replaced.
+  // Replicas only follow their data after the handover, so an empty plan does not mean that none moves.
   return { problems, changes: plan.changes.length ? plan.changes : null, scope };
 }
 

@@ -2,6 +2,7 @@
 
 import { App } from "./app.js";
 import { Apps, GitSources, ImageUpdates } from "./apps.js";
+import { BackedUpVolumes, BackupFiles } from "./backups.js";
 import { Deploy } from "./deploy.js";
 import { Edit } from "./edit.js";
 import { Events } from "./events.js";
@@ -20,6 +21,7 @@ const VIEWS = new Map([
   ["git", [GitSources]],
   ["sites", [Sites]],
   ["storage", [Storage, Files]],
+  ["backups", [BackedUpVolumes, BackupFiles]],
   ["events", [Events]],
 ]);
 

@@ -1,7 +1,8 @@
 // Volumes and their backups.
 
 import { NORMAL_MS, SLOW_MS, changesApp, changesCluster, seesCluster, useClusterPoll } from "../lib/cluster.js";
-import { bytes } from "../lib/format.js";
+import { bytes, count } from "../lib/format.js";
+import { unfinishedHint } from "../lib/health.js";
 import { usePoll } from "../lib/poll.js";
 import { href } from "../lib/route.js";
 import { html, useState } from "../lib/ui.js";
@@ -18,10 +19,12 @@ function volumeState({ containers, apps, used_on: usedOn, spare, about }) {
   return { tone: "idle", label: apps.length ? "not mounted" : "unused" };
 }
 
+const failed = (reason) => html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${reason} /></p>`;
+
 function lastBackup(backups, { host, name }) {
   const backup = backups.hosts.find((one) => one.host === host)?.volumes.find((one) => one.volume === name);
   return html`${backup?.last ? html`<${Time} at=${backup.last} />` : "none from this host"}
-    ${backup?.failure && html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${backup.failure} /></p>`}`;
+    ${backup?.failure && failed(backup.failure)}`;
 }
 
 /** Returns true for the copy of a volume that its apps use. */
@@ -31,7 +34,11 @@ const retention = (keep) => Object.entries(keep).filter(([, n]) => n).map(([peri
 
 function BackUp({ settings: { repository, schedule, keep }, onClose }) {
   const problems = [
-    { severity: "note", message: `backs up the volumes of all apps to \`${repository}\``, hint: "services that write to them may stop briefly" },
+    {
+      severity: "note",
+      message: `backs up all apps with their volumes, and the cluster's settings, to \`${repository}\``,
+      hint: "by default, services that write to volumes are paused briefly and not restarted",
+    },
     // With a schedule, only scheduled backups do that.
     !schedule && { severity: "warning", message: `then removes old backups, and keeps ${retention(keep)}` },
   ].filter(Boolean);
@@ -74,25 +81,45 @@ export function Storage({ me }) {
         <${Table} label="Volumes" columns=${columns} empty="No app has a volume" rows=${current} />`}
       <//>
     <//>
-    ${seesCluster(me) && html`<${Card} title="Backups"><${Loaded} from=${backups}>${(data) => html`<${Backups} ...${data} />`}<//><//>`}
+    ${seesCluster(me) && html`<${Card} title="Backups" actions=${mayChange && settings && html`<a class="button" href=${href("backups")}>Browse backups</a>`}>
+      <${Loaded} from=${backups}>${(data) => html`
+        ${data.apps?.map(({ app, unfinished_restore: command }) => command && html`
+          <${Notice} tone="warn" text="The restore of \`${app}\` is unfinished" hint=${unfinishedHint(command)} />`)}
+        <${Backups} ...${data} />`}
+      <//>
+    <//>`}
     ${others.length > 0 && html`<${Card} title="Copies and other volumes">
       <${Table} label="Copies and other volumes" columns=${{ ...columns, "Last backup": backups.data && ((volume) => volume.containers.length > 0 && lastBackup(backups.data, volume)), Actions: null }} rows=${others} />
     <//>`}
   <//>`;
 }
 
-function Backups({ settings, hosts }) {
+function lastSuccess(at, failure) {
+  if (failure) return html`${failed(failure)}${at && html`<p class="hint">Last success <${Time} at=${at} /></p>`}`;
+  return at ? html`<${Time} at=${at} />` : "never";
+}
+
+const APP_COLUMNS = {
+  App: ({ app }) => html`<a href=${href("apps", app)}>${app}</a>`,
+  "Definition saved": ({ saved, failure }) => lastSuccess(saved, failure),
+  "Test passed": ({ tested, test_failure: failure }) => lastSuccess(tested, failure),
+};
+
+function Backups({ settings, hosts, apps = [], settings_failure: settingsFailure }) {
   if (!settings) return html`<${Empty}>Volumes are not backed up. Choose a repository with <code>muster backup set</code>.<//>`;
-  const { repository, schedule, keep } = settings;
+  const { repository, schedule, keep, test_days: testDays } = settings;
   const next = Math.min(...hosts.map((host) => host.next ?? Infinity));
   const facts = {
     Repository: repository,
     Schedule: schedule ? html`<code>${schedule.cron}</code> ${schedule.timezone ?? "UTC"}` : "on request",
     "Next backup": next < Infinity && html`<${Time} at=${next} />`,
     Keeps: retention(keep),
+    "Test restores": testDays ? `every ${count(testDays, "day")}` : "on request",
   };
   return html`<${Facts} facts=${facts} />
     ${hosts.map(({ host, doing, problem }) => html`
       ${doing && html`<${Notice} tone="busy" text="\`${host}\`: ${doing}" />`}
-      ${problem && html`<${Notice} tone="warn" text="Host \`${host}\` cannot remove old backups" hint=${problem} />`}`)}`;
+      ${problem && html`<${Notice} tone="warn" text="Host \`${host}\` cannot remove old backups" hint=${problem} />`}`)}
+    ${settingsFailure && html`<${Notice} tone="bad" text="The backup of the cluster's settings failed" hint=${settingsFailure} />`}
+    <${Table} label="Backups of apps" columns=${APP_COLUMNS} rows=${apps} />`;
 }
