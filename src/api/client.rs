@@ -1,6 +1,8 @@
 //! Client for an agent's API, over its Unix socket or as a remote operator. Uses one connection per request.
 //! The methods for the calls are in [`crate::endpoints`].
 
+mod download;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +86,12 @@ impl ClientError {
     /// Returns true if the agent reports that the object does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused(error) if error.kind == ErrorKind::NotFound)
+    }
+
+    /// Returns true if the agent is too old to know the request.
+    pub fn is_unsupported(&self) -> bool {
+        // Released agents have no error kind for this.
+        self.is_not_found() && self.to_string() == "the agent does not support this request"
     }
 
     /// Returns true if the role of the client does not allow the request.

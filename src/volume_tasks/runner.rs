@@ -91,14 +91,18 @@ impl Runner {
             n => format!("backed up {n} volumes"),
         };
         let left_out = backups::left_out(&done).into_iter().map(|one| format!("skipped {one}"));
-        Ok([saved].into_iter().chain(left_out).collect())
+        Ok([saved].into_iter().chain(backups::saved_definitions(&done)).chain(left_out).collect())
     }
 
     async fn restore(&self, request: RestoreVolumes, expected: VolumesRestored) -> Outcome {
         let request = backups::confirmed(request, &expected);
         let preview = RestoreVolumes { dry_run: true, ..request.clone() };
-        if self.backend.restore_volumes(&self.principal, preview).await?.volumes != expected.volumes
-        {
+        let plan = self.backend.restore_volumes(&self.principal, preview).await?;
+        if let Some(first) = plan.problems.first() {
+            let all: Vec<&str> = plan.problems.iter().map(|one| one.message.as_str()).collect();
+            return Err(ApiError::user(all.join("; ")).hint_if(first.hint.clone()));
+        }
+        if !backups::is_same_plan(&plan, &expected) {
             return Err(outdated_plan());
         }
         let restored = self.backend.restore_volumes(&self.principal, request).await?;
@@ -178,5 +182,72 @@ fn local(error: ClientError) -> ApiError {
     match error {
         ClientError::Refused(error) => error,
         other => ApiError::cluster(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_api::fake::FakeBackend;
+    use muster_api::{SavedVolume, SetBackups, VolumeBackups};
+    use muster_model::SealedRevision;
+    use muster_model::testing::{deployment, revision};
+
+    /// Returns an agent with a repository that runs an app.
+    fn agent() -> (FakeBackend, RestoreVolumes) {
+        let agent = FakeBackend::new();
+        let revision = SealedRevision::new(revision(1, &[("db", deployment("db", 1))]));
+        let request = RestoreVolumes { app: revision.app.to_string(), ..RestoreVolumes::default() };
+        agent.state().backups = Some(SetBackups::default());
+        agent.state().apps.insert(revision.app.clone(), (revision, 0));
+        (agent, request)
+    }
+
+    /// Runs a task, and returns why it failed.
+    async fn failure(agent: FakeBackend, request: StartVolumeTask) -> Option<String> {
+        let tasks = Tasks::default();
+        start(&tasks, Box::new(agent), Principal::Local, request).unwrap().1.await;
+        match tasks.list().remove(0).state {
+            VolumeTaskState::Failed { error } => Some(error.message),
+            _ => None,
+        }
+    }
+
+    async fn plan(agent: &FakeBackend, request: &RestoreVolumes) -> VolumesRestored {
+        let preview = RestoreVolumes { dry_run: true, ..request.clone() };
+        agent.restore_volumes(&Principal::Local, preview).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn restore_with_problems_is_refused_with_all_of_them() {
+        let (agent, request) = agent();
+        let expected = plan(&agent, &request).await;
+        agent.state().recovery.doubt = Some("it started over".to_owned());
+        agent.state().recovery.lacks_backup = true;
+        let message = failure(agent, StartVolumeTask::Restore { request, expected }).await.unwrap();
+        assert!(message.contains("is doubtful; volume `shop_cache` has no backup"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn plan_is_outdated_by_another_snapshot_but_not_by_its_details() {
+        for (id, is_outdated) in [("bbbb2222", false), ("aaaa1111", true)] {
+            let (agent, request) = agent();
+            let mut expected = plan(&agent, &request).await;
+            expected.volumes[0].earlier.clear();
+            id.clone_into(&mut expected.volumes[0].snapshot.id);
+            let message = failure(agent, StartVolumeTask::Restore { request, expected }).await;
+            assert_eq!(message, is_outdated.then(|| outdated_plan().message));
+        }
+    }
+
+    #[tokio::test]
+    async fn settings_that_are_not_saved_fail_the_backup() {
+        let (agent, _) = agent();
+        let (volume, reason) = ("muster.backup/settings".to_owned(), Some("locked".to_owned()));
+        let settings = SavedVolume { volume, failure: reason, ..SavedVolume::default() };
+        agent.state().recovery.definitions.push(settings);
+        let request = BackUp { apps: ["shop".into()].into() };
+        let message = failure(agent, StartVolumeTask::BackUp { request }).await.unwrap();
+        assert_eq!(message, "cannot back up the cluster's settings on host `alpha`: locked");
     }
 }
