@@ -60,6 +60,10 @@ const SPAWN_CALLS: &[&str] =
 /// Where that is right, each with its reason.
 const MAY_SPAWN: &[(&str, &str)] = &[
     ("src/docker/api/read_ahead.rs", "the task ends when its stream is dropped"),
+    (
+        "src/agent/volumes/backups/changes.rs",
+        "the thread ends with its connection, which a guard closes",
+    ),
     ("src/runtime/supervisor.rs", "it is what the rule sends everyone to"),
     (
         "src/agent/event_loop/effect_queue.rs",

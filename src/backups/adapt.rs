@@ -1,20 +1,19 @@
 //! Changes a saved revision so that it runs on the hosts that there are now.
 
+use std::collections::BTreeMap;
+
 use crate::problem;
 use muster_api::Refusal;
 use muster_logic::placement::schedule::meets_constraint;
 use muster_logic::view::ClusterView;
 use muster_model::{
-    Constraint, DataChoice, Held, Hold, HostId, ImagePin, Liveness, Placement, Revision, weight,
+    Constraint, DataCopies, Held, Hold, HostId, ImagePin, Liveness, Placement, Protection,
+    Revision, is_within, weight,
 };
 
 /// Removes what only made sense in the cluster that saved a revision: hosts, rollouts and requests.
 pub fn detach(revision: &mut Revision) {
     revision.jobs.retain(|_, job| job.one_off_of().is_none());
-    // The rule that included a folder may be a setting that this cluster lacks.
-    for folder in revision.data.folders().cloned().collect::<Vec<_>>() {
-        revision.data.choices.entry(folder).or_insert(DataChoice::Include);
-    }
     revision.data.managed.clear();
     revision.data.anchors.clear();
     for (_, deployment) in revision.all_deployments_mut() {
@@ -78,13 +77,38 @@ pub fn relax_constraints(
     (notes, problems)
 }
 
-/// Chooses the host for the folders of an app. Each app has its own favourite, so that they spread.
-pub fn folder_host(view: &ClusterView<'_>, revision: &Revision) -> HostId {
+/// Includes the folders that a cluster with these settings would not manage.
+pub fn include_folders<'f>(
+    settings: &mut Protection,
+    revision: &Revision,
+    folders: impl Iterator<Item = &'f String>,
+) {
+    for path in folders.filter(|path| !revision.data.choices.contains_key(*path)) {
+        let chosen = settings.choices.iter().rfind(|(folder, _)| is_within(path, folder));
+        let is_in_project =
+            revision.data.folder.as_ref().is_some_and(|top| top != path && is_within(path, top));
+        if !chosen.map_or(is_in_project, |(_, is_included)| *is_included) {
+            settings.choices.insert(path.clone(), true);
+        }
+    }
+}
+
+/// Chooses the host for the folders of an app: one that has most of their paths already, such as their mount points.
+/// Among equals, each app has its own favourite, so that they spread.
+pub fn folder_host(
+    view: &ClusterView<'_>,
+    revision: &Revision,
+    found: &BTreeMap<HostId, DataCopies>,
+) -> HostId {
     let with_paths = revision.all_deployments().filter(|(_, deployment)| deployment.has_binds());
     let constraints: Vec<Constraint> =
         with_paths.flat_map(|(_, it)| it.placement.constraints.clone()).collect();
-    let rank =
-        |host: &&HostId| (**host == revision.origin.host, weight(revision.app.as_str(), host));
+    let rank = |host: &&HostId| {
+        let paths = found
+            .get(*host)
+            .map_or(0, |all| all.keys().filter(|name| name.starts_with('/')).count());
+        (paths, **host == revision.origin.host, weight(revision.app.as_str(), host))
+    };
     suitable(view, &constraints).max_by_key(rank).unwrap_or(view.me).clone()
 }
 
@@ -125,6 +149,18 @@ mod tests {
     use super::*;
     use muster_logic::testing::{Cluster, constraint};
     use muster_model::testing::{deployment, revision};
+
+    #[test]
+    fn only_folders_that_would_be_left_alone_are_included() {
+        let (mut settings, mut saved) = (Protection::default(), revision(1, &[]));
+        saved.data.folder = Some("/srv/shop".to_owned());
+        let folders = ["/srv/shop/data", "/mnt/photos"].map(str::to_owned);
+        include_folders(&mut settings, &saved, folders.iter());
+        assert_eq!(
+            settings,
+            Protection { standby: None, choices: [("/mnt/photos".to_owned(), true)].into() }
+        );
+    }
 
     #[test]
     fn only_constraints_on_unknown_hosts_are_dropped_without_asking() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::history::{end_of_run, timestamp};
 use crate::settings::Recovery;
-use muster_api::{ApiError, RestoreApps, did_you_mean};
+use muster_api::{ApiError, RestoreApps, RestoreVolumes, did_you_mean};
 use muster_model::{AppName, SETTINGS_SNAPSHOT, Snapshot, WallSeconds, definition_name};
 
 /// Minimum number of digits that identify a snapshot.
@@ -32,6 +32,26 @@ pub fn find<'s>(all: &'s [Snapshot], id: &str) -> Result<&'s Snapshot, ApiError>
         (None, _) => format!("there is no snapshot `{id}`"),
     };
     Err(ApiError::user(error).hint("run `muster backup ls` to see all backups"))
+}
+
+/// Returns which option of a request rules out all backups of its app.
+pub fn mismatch(all: &[Snapshot], request: &RestoreVolumes) -> Option<String> {
+    let RestoreVolumes { app, host, at, until, .. } = request;
+    let own = || all.iter().filter(|snapshot| snapshot.apps.contains(&AppName::new(app)));
+    let oldest = own().map(|snapshot| snapshot.at).min()?;
+    if let Some(host) = host.as_ref().filter(|host| own().all(|snapshot| snapshot.host != **host)) {
+        return Some(format!("none was made on a host `{host}`"));
+    }
+    let at = at.as_ref()?;
+    match (find(all, at), until) {
+        (Ok(snapshot), _) => Some(format!("snapshot `{at}` is of `{}`", snapshot.volume)),
+        (Err(_), Some(until)) => {
+            (*until < oldest.0).then(|| format!("the oldest is from {}", timestamp(oldest)))
+        }
+        (Err(_), None) => Some(format!(
+            "`{at}` is neither a snapshot nor a time such as `2h` or `2026-12-22T19:48:30Z`"
+        )),
+    }
 }
 
 impl Catalog {

@@ -6,17 +6,18 @@ use std::collections::BTreeSet;
 use crate::definition::Part;
 use muster_logic::volumes::protection::is_host_path;
 use muster_model::{
-    AppData, AppName, ContainerSpec, DataChoice, MountSource, NetworkSpec, Reach, Revision,
-    VolumeSpec, is_path_name, is_within, placeholders,
+    AppData, AppName, ContainerSpec, MountSource, NetworkSpec, Reach, Revision, VolumeSpec,
+    is_path_name, is_within, placeholders,
 };
 
 /// Labels and variables from which proxies and other tools learn what to do with a container.
 const PROXY_LABELS: [&str; 3] = ["traefik.", "caddy", "homepage."];
 const PROXY_VARIABLES: [&str; 3] = ["VIRTUAL_HOST", "VIRTUAL_HOST_MULTIPORTS", "LETSENCRYPT_HOST"];
 
-/// Returns the key that a part has in the copy.
-pub(crate) fn key_of(part: &Part, name: &AppName) -> String {
-    if is_path_name(&part.key) { format!("{}.{name}", part.key) } else { part.key.clone() }
+/// Returns the key that a part has in the copy with this name, or else in the app itself.
+pub(crate) fn key_of(part: &Part, name: Option<&AppName>) -> String {
+    name.filter(|_| is_path_name(&part.key))
+        .map_or_else(|| part.key.clone(), |name| format!("{}.{name}", part.key))
 }
 
 /// Renames an app with all its data. Returns how else the copy differs.
@@ -112,8 +113,7 @@ pub fn rename(
         });
     }
     revision.jobs.values_mut().for_each(|job| job.schedule.clear());
-    let choices = folders.iter().filter_map(|folder| Some((moved(folder)?, DataChoice::Include)));
-    revision.data = AppData { choices: choices.collect(), ..AppData::default() };
+    revision.data = AppData { folder: original.data.folder.clone(), ..AppData::default() };
     revision.app = name.clone();
     let first = "it has no sites, published ports or scheduled jobs".to_owned();
     Ok([first].into_iter().chain(notes).collect())

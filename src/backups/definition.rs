@@ -13,8 +13,8 @@ use muster_logic::volumes::backups::coverage::{describe, unmanaged_paths};
 use muster_logic::volumes::backups::restore::locations;
 use muster_logic::volumes::protection::is_host_path;
 use muster_model::{
-    AppName, AppSource, ContainerSpec, Middleware, ProjectEntry, Revision, SealedRevision,
-    StoredKind, StoredName, registry_of_image,
+    AppName, AppSource, ContainerSpec, HostId, Liveness, Middleware, ProjectEntry, Revision,
+    SealedRevision, StoredKind, StoredName, Waiting, registry_of_image,
 };
 use muster_updates::lineage::{failure, history};
 
@@ -60,10 +60,17 @@ impl Definition {
     ///
     /// # Errors
     ///
-    /// If this host does not have all of it yet, or it is from a newer version.
+    /// If this host does not have all of it yet, it is from a newer version, or its data's host is gone.
     pub fn of(view: &ClusterView<'_>, winner: &SealedRevision) -> Result<Self, String> {
         let state = view.state;
         let plan = view.plans.get(&winner.app).ok_or("the app has no plan yet")?;
+        // No host would report this data as failed, and a restore needs the last definition that lists all of it.
+        if let Some(data) = lost_data(view, winner) {
+            return Err(format!(
+                "{} is not backed up, because its host is down or was removed",
+                describe(&data)
+            ));
+        }
         let (mut parts, mut excluded, mut uncovered) =
             (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for location in locations(view, (winner, plan)) {
@@ -97,6 +104,21 @@ impl Definition {
         let objects = SavedObject::all(state, |name| is_used(state, &revision, name))?;
         Ok(Self { revision, source, parts, excluded, uncovered, objects })
     }
+}
+
+/// Returns a volume or folder of a running app whose host is dead or was removed.
+pub fn lost_data(view: &ClusterView<'_>, winner: &SealedRevision) -> Option<String> {
+    let plan = view.plans.get(&winner.app)?;
+    let awaited = plan.waiting.values().find_map(|waiting| match waiting {
+        Waiting::DataOnDeadHost { data, .. } => Some(data.clone()),
+        _ => None,
+    });
+    let is_gone =
+        |host: &HostId| view.hosts.get(host).is_none_or(|host| host.liveness == Liveness::Dead);
+    let mut all = locations(view, (winner, plan)).into_iter();
+    awaited.or_else(|| {
+        Some(all.find(|it| !it.is_excluded && it.host.as_ref().is_some_and(is_gone))?.name)
+    })
 }
 
 /// Returns the JSON of a definition or of the settings.

@@ -1,5 +1,7 @@
 //! Finds the points in the backups of a volume at which its data was lost, and so which backups are doubtful.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use crate::{DAY, problem};
@@ -22,6 +24,28 @@ pub enum Loss {
     StartedOver,
     /// Most of it is gone, and has not come back.
     Shrunk,
+}
+
+impl Loss {
+    /// Completes a sentence that begins with the data.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::StartedOver => "started over empty",
+            Self::Shrunk => "lost most of its data",
+        }
+    }
+}
+
+/// Returns the last good backup of each volume whose newest one is doubtful, with the loss. `all` is oldest first.
+pub fn recent_losses(all: &[Snapshot], now: WallSeconds) -> Vec<(&Snapshot, Loss)> {
+    let mut series: BTreeMap<_, Vec<&Snapshot>> = BTreeMap::new();
+    for snapshot in all {
+        series.entry((&snapshot.volume, &snapshot.host)).or_default().push(snapshot);
+    }
+    series.retain(|_, all| {
+        all.last().is_some_and(|last| now.0.saturating_sub(last.at.0) < DOUBT_SECONDS)
+    });
+    series.values().filter_map(|series| recent_loss(series)).collect()
 }
 
 /// Returns the losses in the backups of a volume, each with the index of the first backup after it. Both are oldest
@@ -104,10 +128,7 @@ impl<'s> Doubts<'s> {
                 shown.push(good);
             }
             let at = timestamp(end_of_run(good, self.all));
-            let what = match loss {
-                Loss::StartedOver => "started over empty",
-                Loss::Shrunk => "lost most of its data",
-            };
+            let what = loss.describe();
             let hint = format!(
                 "restore the state before that with `--at {at}`, or this one with `--force`"
             );

@@ -1,9 +1,10 @@
 //! Plans the return of an app that the cluster does not run: its revision, its snapshots, and what stands in the way.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use crate::catalog::Catalog;
-use crate::definition::{Definition, Part};
+use crate::definition::{Definition, Part, lost_data};
 use crate::history::{Doubts, entry, lacking};
 use crate::settings::SavedObject;
 use crate::{adapt, copy, problem, targets};
@@ -15,7 +16,8 @@ use muster_logic::volumes::backups::images;
 use muster_logic::volumes::backups::restore::locations;
 use muster_logic::volumes::running;
 use muster_model::{
-    AppName, AppSource, DefaultMiddleware, Intent, RESTORE_COMMAND, Revision, Snapshot, StoredKind,
+    AppName, AppSource, DataCopies, DefaultMiddleware, HostId, Intent, RESTORE_COMMAND, Revision,
+    Snapshot, StoredKind, is_path_name,
 };
 
 /// How an app comes back.
@@ -29,6 +31,8 @@ pub struct AppRecovery {
     pub source: Option<AppSource>,
     /// The stored objects that it needs.
     pub objects: Vec<SavedObject>,
+    /// The folders that muster has to manage.
+    pub folders: BTreeSet<String>,
     /// Its data, under the keys of `revision`.
     pub parts: Vec<(Part, Snapshot)>,
     /// The images that no host has, and the snapshot with them.
@@ -64,6 +68,30 @@ pub fn skipped(app: &AppName, problem: Option<Refusal>) -> RestoredApp {
     }
 }
 
+/// Returns the report of an app that runs already. That is a problem if it lacks the data of its backups, unless
+/// `is_accepted`: this cluster made them, an earlier run restored the app, or the user insists.
+pub fn present(
+    view: &ClusterView<'_>,
+    catalog: &Catalog,
+    app: &AppName,
+    is_accepted: bool,
+) -> RestoredApp {
+    let has_data = catalog.snapshots.iter().any(|one| one.is_data() && one.apps.contains(app));
+    let was_restored =
+        view.state.revisions(app).any(|(_, it)| it.origin.command.starts_with(RESTORE_COMMAND));
+    let message = match view.state.winner(app).and_then(|winner| lost_data(view, winner)) {
+        Some(data) => Some(format!("it is deployed, but the host of {} is gone", describe(&data))),
+        None if has_data && !was_restored && !is_accepted => {
+            Some("it was deployed again, without the data of its backups".to_owned())
+        }
+        None => None,
+    };
+    let hint = format!(
+        "run `muster down -p {app}`, remove hosts that are lost, and run this command again"
+    );
+    skipped(app, message.map(|message| problem(message, hint)))
+}
+
 impl AppRecovery {
     /// Plans an app. `settings` are restored before it.
     ///
@@ -78,6 +106,11 @@ impl AppRecovery {
     ) -> Result<Self, Refusal> {
         let Definition { revision: saved, source, parts, excluded, uncovered, objects } =
             definition;
+        let folders = parts
+            .iter()
+            .filter(|part| is_path_name(&part.key))
+            .map(|part| copy::key_of(part, request.name.as_ref()))
+            .collect();
         let mut revision =
             saved.open().map_err(|error| problem(error.to_string(), "upgrade muster"))?;
         let mut report = RestoredApp { state: RestoreState::Planned, ..skipped(&saved.app, None) };
@@ -91,7 +124,7 @@ impl AppRecovery {
             .extend(excluded.iter().map(|data| format!("{data} is not part of its backups")));
         report.problems.extend(uncovered.iter().map(|path| lacking(path)));
         let mut recovery =
-            Self { report, revision, source, objects, parts: Vec::new(), images: None };
+            Self { report, revision, source, objects, folders, parts: Vec::new(), images: None };
         if let Some(name) = &request.name {
             let notes = copy::rename(&mut recovery.revision, name, &parts);
             let hint = "restore it in another cluster, or single files with `--volume`";
@@ -99,7 +132,6 @@ impl AppRecovery {
             (recovery.report.app, recovery.source, recovery.objects) =
                 (name.clone(), None, Vec::new());
         }
-        recovery.revision.origin.host = adapt::folder_host(view, &recovery.revision);
         recovery.choose_data(view, catalog, request, parts);
         recovery.choose_images(view, catalog, &saved);
         if request.force {
@@ -108,6 +140,37 @@ impl AppRecovery {
         }
         recovery.check_objects(view, settings)?;
         Ok(recovery)
+    }
+
+    /// Returns the volumes and paths to look for on all hosts before [`AppRecovery::locate`].
+    pub fn names(&self) -> BTreeSet<String> {
+        let above = self.folders.iter().flat_map(|folder| Path::new(folder).ancestors());
+        let paths = above.filter_map(Path::to_str).filter(|path| *path != "/").map(str::to_owned);
+        paths
+            .chain(
+                self.report
+                    .volumes
+                    .iter()
+                    .map(|it| it.volume.clone())
+                    .filter(|name| !name.contains('/')),
+            )
+            .collect()
+    }
+
+    /// Chooses the host for its folders, and finds the data that would be replaced.
+    pub fn locate(&mut self, view: &ClusterView<'_>, found: &BTreeMap<HostId, DataCopies>) {
+        self.revision.origin.host = adapt::folder_host(view, &self.revision, found);
+        for volume in &mut self.report.volumes {
+            volume.replaces = found
+                .values()
+                .any(|all| all.get(&volume.volume).is_some_and(|it| !it.empty && !it.missing));
+        }
+        if !self.folders.is_empty() {
+            let host = view.host_name(&self.revision.origin.host);
+            self.report.notes.push(format!(
+                "its folders go to host `{host}`, at their old paths; mount their disks first"
+            ));
+        }
     }
 
     fn choose_data(
@@ -125,11 +188,7 @@ impl AppRecovery {
                     && part.host.as_ref().is_none_or(|host| snapshot.host == *host)
             });
             let mut earlier: Vec<Snapshot> = candidates.cloned().collect();
-            let key = request
-                .name
-                .as_ref()
-                .map_or_else(|| part.key.clone(), |name| copy::key_of(&part, name));
-            let part = Part { key, ..part };
+            let part = Part { key: copy::key_of(&part, request.name.as_ref()), ..part };
             let name = targets::name_of(&self.revision, &part);
             match earlier.pop() {
                 _ if in_use.contains(&name) => {
@@ -146,7 +205,6 @@ impl AppRecovery {
             Doubts::new(&catalog.snapshots, chosen.iter().map(|(_, _, snapshot, _)| snapshot));
         for (part, name, snapshot, earlier) in &chosen {
             let mut volume = doubts.review(name, snapshot, earlier);
-            volume.replaces = view.volume_host(name).is_some();
             volume.sets_aside = true;
             self.report.volumes.push(volume);
             self.parts.push((part.clone(), snapshot.clone()));
@@ -189,7 +247,7 @@ impl AppRecovery {
                 .to_owned();
             return Err(problem(
                 message,
-                "set one with `muster ingress`, or restore it with `muster restore --all`",
+                "set one with `muster ingress middleware default`, or restore it with `muster restore --all`",
             ));
         }
         Ok(())

@@ -6,6 +6,7 @@
 pub mod admission;
 pub mod backups;
 pub mod conflicts;
+mod copyable;
 pub mod folders;
 pub mod handover;
 pub mod missing;

@@ -133,8 +133,8 @@ impl Storage {
         self.record(name, true, Users::new()).await
     }
 
-    /// Records which disk holds one of muster's own folders.
-    pub(crate) async fn note_disk(&self, path: &str) -> Result<(), StorageError> {
+    /// Records which disk holds a folder that muster has created.
+    pub async fn note_disk(&self, path: &str) -> Result<(), StorageError> {
         let _guard = self.known.lock(path).await;
         self.record(path, false, Users::new()).await
     }

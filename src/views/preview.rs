@@ -14,6 +14,7 @@ use muster_logic::core::Core;
 use muster_logic::plan::plan;
 use muster_logic::plan::reload::{differs_in_files, reload_of};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::moves::ordered;
 use muster_model::{
     AppName, Assignment, Intent, Plan, PublishedPort, ReplicaId, Revision, RevisionId,
     SealedRevision, ServiceName, Waiting, WallSeconds,
@@ -41,12 +42,14 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
         after.assignments.retain(|a| is_service(&a.replica.service) || is_run(&a.replica));
         add_companions(revision, &mut after);
         changes.extend(replicas(view, revision, before, &after));
-        let mut started = started(view, running, revision, &after);
+        let mut started = moving(view, revision, &after);
+        started.extend(self::started(view, running, revision, &after));
         started.retain(|change| !changes.iter().any(|other| other.subject == change.subject));
         changes.extend(started);
     }
     changes.extend(jobs(running, revision));
     changes.extend(running.into_iter().flat_map(|old| sites(old, revision)));
+    changes.extend(running.into_iter().flat_map(|old| backups(old, revision)));
     changes.extend(ports(running.map(|old| &**old), revision));
     changes
 }
@@ -63,6 +66,29 @@ fn add_companions(revision: &SealedRevision, plan: &mut Plan) {
     let companions: Vec<Assignment> = companions.collect();
     plan.assignments.extend(companions);
     plan.assignments.sort_by(|a, b| (&a.replica, a.generation).cmp(&(&b.replica, b.generation)));
+}
+
+/// Returns the replicas whose data a revision moves. Their plan only changes once the move has been committed.
+fn moving(view: &ClusterView<'_>, revision: &SealedRevision, after: &Plan) -> Vec<Change> {
+    // An order stays in later revisions after its move was cancelled.
+    let known = view.state.winner(&revision.app).map(|winner| ordered(winner)).unwrap_or_default();
+    let mut orders = ordered(revision);
+    orders.retain(|order| !known.contains(order));
+    let moved = after.assignments.iter().filter_map(|Assignment { replica, host, .. }| {
+        let order = orders.iter().find(|order| {
+            order.services.contains(&replica.service)
+                && order.replica.is_none_or(|index| index == replica.index)
+                && order.from == *host
+                && order.to != *host
+        })?;
+        Some(change_of(
+            Action::Move,
+            replica,
+            view.host_name(&order.to),
+            "its volumes move there".to_owned(),
+        ))
+    });
+    moved.collect()
 }
 
 /// Returns the stopped or paused replicas that the change starts again.
@@ -322,6 +348,22 @@ fn sites(old: &Revision, new: &Revision) -> Vec<Change> {
     changed
         .map(|(name, _)| change_without_host(Action::Replace, format!("sites of {name}"), reason))
         .collect()
+}
+
+/// Returns the services and volumes whose `x-backup` changes. That replaces no container, but may end their backups.
+fn backups(old: &Revision, new: &Revision) -> Vec<Change> {
+    let services = new.deployments.iter().filter_map(|(name, now)| {
+        (old.deployments.get(name)?.backup != now.backup)
+            .then(|| (name.to_string(), now.backup.volumes.skip))
+    });
+    let volumes = new.volumes.iter().filter_map(|(key, now)| {
+        (old.volumes.get(key)?.backup != now.backup).then(|| (now.name.clone(), now.backup.skip))
+    });
+    let change = |(name, is_off)| {
+        let reason = if is_off { "it is no longer backed up" } else { "its `x-backup` changed" };
+        change_without_host(Action::Replace, format!("backups of {name}"), reason)
+    };
+    services.chain(volumes).map(change).collect()
 }
 
 /// Returns added and removed published ports.

@@ -247,7 +247,7 @@ class Storage(LabTest):
         button(page, "Move album_photos").click()
         expect(page.get_by_role("dialog")).to_contain_text("album_index, album_photos from h2 to h1")
         self.assert_accessible(page, "storage-move")
-        self.confirm_and_close(page, "stop for the last changes", "Move")
+        self.confirm_and_close(page, "web/1", "Move")
 
         page = self.storage(size=PHONE)
         self.await_task(page, "Move of album_photos to h1")

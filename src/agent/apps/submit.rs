@@ -4,6 +4,7 @@
 mod addresses;
 mod concurrency;
 mod fan_out;
+mod forward;
 mod handover;
 mod images;
 mod port_availability;
@@ -22,16 +23,12 @@ mod templates;
 pub(crate) use self::images::not_in_registry;
 pub(crate) use self::runs::check_extras;
 
-use std::time::{Duration, Instant};
-
 use tracing::Instrument;
 
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::handle::{Agent, with_short_timeout};
-use crate::rpc::calls;
-use crate::rpc::client::RpcError;
 use crate::volumes::locate::{LocatedData, PathOrigin};
 use crate::volumes::{snapshots, standby};
 use muster_api::{
@@ -50,12 +47,6 @@ use muster_updates::databases;
 use muster_views as views;
 use muster_views::preview::{self, SubmitOptions, next_revision, unseal};
 
-/// Total timeout of a submit. A dead coordinator is detected much earlier.
-const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout per attempt: the coordinator writes to disk and copies to another host.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Pause between attempts.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
 
@@ -130,31 +121,6 @@ impl Agent {
             request.revision = revision.into();
         }
         self.submit_persistently(cluster, principal, &request).await
-    }
-
-    async fn submit_persistently(
-        &self,
-        cluster: &Cluster,
-        principal: &Principal,
-        request: &SubmitRequest,
-    ) -> Result<Submitted, ApiError> {
-        // The coordinator may have just died without being noticed. Another host takes over within seconds.
-        let deadline = Instant::now() + SUBMIT_TIMEOUT;
-        loop {
-            match self.submit_to_coordinator(cluster, principal, request).await {
-                Err(RpcError::Unreachable(error)) if Instant::now() < deadline => {
-                    tracing::info!(%error, "no response from the app's coordinator; retrying");
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                Err(error) => return Err(error.into()),
-                Ok(submitted) => {
-                    let _span =
-                        spans::rollout(&request.revision.app, &submitted.revision).entered();
-                    tracing::info!("submitted the revision");
-                    return Ok(submitted);
-                }
-            }
-        }
     }
 
     /// Returns the effects of a submit, and why it would be rejected.
@@ -273,29 +239,6 @@ impl Agent {
         let refused =
             move |core: &Core| confine::violations(core.state(), &requested, from.as_ref());
         cluster.core.on_snapshot(refused).await
-    }
-
-    pub(crate) async fn submit_to_coordinator(
-        &self,
-        cluster: &Cluster,
-        principal: &Principal,
-        request: &SubmitRequest,
-    ) -> Result<Submitted, RpcError> {
-        let app = request.revision.app.clone();
-        let coordinator = cluster.core.query(move |core| core.coordinator(&app).clone()).await?;
-        if coordinator == cluster.host {
-            return Ok(self.submit_local(cluster, &principal.by(), request.clone()).await?);
-        }
-        let request = Box::new(request.clone());
-        match principal {
-            Principal::Local => {
-                self.call(cluster, &coordinator, &calls::Submit(request), ATTEMPT_TIMEOUT).await
-            }
-            Principal::Operator(_) => {
-                let request = calls::SubmitFor(principal.by(), request);
-                self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await
-            }
-        }
     }
 
     /// Accepts, at the coordinator, a submit that another host forwarded. Locates the data first if that host did not.

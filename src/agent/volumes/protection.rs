@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{ApiError, Principal, Protect, ProtectionPlan, SubmitRequest};
+use muster_backups::definition::lost_data;
 use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::state::State;
@@ -76,7 +77,11 @@ fn fingerprint(core: &Core) -> Option<u64> {
 }
 
 fn outdated(core: &Core) -> Vec<SealedRevision> {
-    let all = protection::outdated(&core.view()).into_iter();
+    let view = core.view();
+    // A new revision would let services start without the data of a removed host, which only a user may decide.
+    let all = protection::outdated(&view)
+        .into_iter()
+        .filter(|revision| lost_data(&view, revision).is_none());
     all.filter(|revision| core.coordinator(&revision.app) == core.me()).cloned().collect()
 }
 

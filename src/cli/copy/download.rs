@@ -110,11 +110,7 @@ async fn to_disk(
     bar: &indicatif::ProgressBar,
 ) -> Result<CopyStats, CliError> {
     let (to, chunks) = chunk_channel();
-    let unpacked = async move {
-        let work = move || Ok(unpack(&unpacking, chunks)?);
-        let result = tokio::task::spawn_blocking(work).await;
-        result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
-    };
+    let unpacked = write_on_thread(move || Ok(unpack(&unpacking, chunks)?));
     let fed = async move {
         receive(frames, async |piece| {
             bar.inc(piece.len() as u64);
@@ -139,6 +135,14 @@ async fn to_disk(
         },
     };
     done.map_err(incomplete)
+}
+
+/// Runs work that blocks on the disk.
+pub(crate) async fn write_on_thread(
+    work: impl FnOnce() -> Result<CopyStats, CliError> + Send + 'static,
+) -> Result<CopyStats, CliError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
 }
 
 /// Writes a tar stream to standard output or a file.

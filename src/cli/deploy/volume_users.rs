@@ -2,16 +2,16 @@
 //! any state: such commands are for recovering from failures.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::failure_logs;
 use super::failures::{failure_of, status_hint};
-use super::follow::{Until, follow_current};
-use crate::errors::CliError;
+use super::follow::{POLL_INTERVAL, Until, follow_current, timeout_error};
+use crate::errors::{CliError, if_found};
 use crate::{Context, args};
 use muster_api::{AppDetail, ReplicaView};
 use muster_logic::placement::locate::own_data_of;
-use muster_model::{AppName, Phase, SealedRevision, ServiceName, is_of_any_host};
+use muster_model::{AppName, Intent, Phase, SealedRevision, ServiceName, is_of_any_host};
 
 /// Options of commands that replace the data of services.
 #[derive(Debug, clap::Args)]
@@ -27,6 +27,34 @@ pub(crate) struct WaitArgs {
 impl WaitArgs {
     pub(crate) fn for_at_most(timeout: Duration) -> Self {
         Self { detach: false, timeout }
+    }
+
+    /// Returns true if the user does not want to wait.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.detach
+    }
+
+    /// Waits until all services of a restored app are ready.
+    ///
+    /// # Errors
+    ///
+    /// If one of them fails, or the time is over.
+    pub(crate) async fn until_restored(
+        &self,
+        app: &AppName,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        let (client, began) = (context.client(), Instant::now());
+        // This agent may still have the revision that waits for the data, which counts as ready.
+        let starts =
+            |it: SealedRevision| it.intent == Intent::Run && it.unfinished_restore().is_none();
+        while !if_found(client.revision(app).await)?.is_some_and(starts) {
+            if began.elapsed() >= self.timeout {
+                return Err(timeout_error(app, self.timeout));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        follow_current(context, app, Until::Ready, Some(self.timeout)).await
     }
 
     /// Waits, unless detached, until the users of `volumes` run. Each has its name in Docker, and its host. `from` is

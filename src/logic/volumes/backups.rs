@@ -16,11 +16,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::connected::connected_groups;
-pub(crate) use self::coverage::skip_reason;
 use self::coverage::{Gap, describe, has_no_local_data};
 use self::per_replica::replica_volumes;
-use super::folders;
 use super::handover::is_in_transit;
+use super::{down_apps, folders};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
@@ -104,6 +103,18 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
         if let Some(revision) = revision.filter(|revision| revision.unfinished_restore().is_none())
         {
             finder.visit_app(view, plan, revision);
+        }
+    }
+    for last in down_apps(view) {
+        let own = view.hosts.get(view.me).into_iter().flat_map(|host| &host.facts.volumes);
+        for name in own.filter(|name| last.data_spec(name).is_some()) {
+            if !finder.volumes.contains_key(name) {
+                finder.exclude(
+                    &last.app,
+                    describe(name),
+                    "the app is down; its earlier backups are kept",
+                );
+            }
         }
     }
     finder.tie_apps(view);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::backups::skip_reason;
+use super::copyable::skip_reason;
 use super::folders::has_single_replica;
 use super::handover::{is_in_transit, moved_to};
 use super::protection::is_disposable;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
-use super::backups::skip_reason;
+use super::copyable::skip_reason;
 use super::handover::has_left;
 pub use crate::deprecated::standby::*;
 use crate::placement::locate::{Sharing, sharing};

@@ -21,6 +21,9 @@ pub enum ResticError {
     /// There is no repository at this place.
     #[error("there is no repository at this location")]
     NoRepository,
+    /// It is not the repository that the cluster uses.
+    #[error("this host finds another repository at this location than the cluster has used so far")]
+    OtherRepository,
     /// It could not read all files of a volume.
     #[error("{0}")]
     Incomplete(String),
@@ -162,12 +165,12 @@ impl From<ResticError> for ApiError {
             ResticError::NotRun(reason) if reason.contains("bind source path") => {
                 let path = reason.rsplit(": ").next().unwrap_or_default().trim_end_matches('.');
                 Self::user(format!("the folder `{path}` does not exist"))
-                    .hint("create the folder, or mount its file server on every host")
+                    .hint("mount its file server on every host; for a new repository, create the folder there")
             }
             ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(message),
-            ResticError::NoRepository => Self::user(message).hint(
-                "a folder has to be on a file server that every host mounts at the same path; run \
-                 `muster backup set` again to create a new repository",
+            ResticError::NoRepository | ResticError::OtherRepository => Self::user(message).hint(
+                "a folder has to be on a file server that every host mounts at the same path; if the repository is lost, \
+                 start over with `muster backup rm` and `muster backup set`",
             ),
             ResticError::Failed { cause, .. } => Self::user(message).hint(cause.hint()),
         }

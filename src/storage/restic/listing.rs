@@ -69,14 +69,15 @@ impl Node {
     }
 }
 
-/// Reads the output of `ls --json` for a path. Returns `None` unless it is a folder or a regular file.
-pub fn parse(output: &str, path: &str) -> Option<VolumeContent> {
+/// Reads the output of `ls --json` for a path. Returns `None` if there is no such path, and the type of anything that
+/// is neither a folder nor a regular file.
+pub fn parse(output: &str, path: &str) -> Option<Result<VolumeContent, VolumeEntryKind>> {
     let nodes = output.lines().filter_map(|line| serde_json::from_str::<Node>(line).ok());
     let (mut own, inner): (Vec<Node>, Vec<Node>) = nodes.partition(|node| node.path == path);
     let VolumeEntry { kind, size, modified, .. } = own.pop()?.entry();
     if kind != VolumeEntryKind::Folder {
         let file = VolumeContent::File { size, modified, text: None, truncated: false };
-        return (kind == VolumeEntryKind::File).then_some(file);
+        return Some(if kind == VolumeEntryKind::File { Ok(file) } else { Err(kind) });
     }
     let is_child =
         |node: &Node| node.path.rsplit_once('/').is_some_and(|(parent, _)| parent == path);
@@ -85,7 +86,7 @@ pub fn parse(output: &str, path: &str) -> Option<VolumeContent> {
     entries.sort_by_key(|entry| entry.kind != VolumeEntryKind::Folder);
     let truncated = entries.len() > ENTRIES_MAX;
     entries.truncate(ENTRIES_MAX);
-    Some(VolumeContent::Folder { entries, truncated })
+    Some(Ok(VolumeContent::Folder { entries, truncated }))
 }
 
 #[cfg(test)]

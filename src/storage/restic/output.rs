@@ -221,6 +221,12 @@ impl RunResult {
     }
 }
 
+/// Reads the id of a repository from the output of `cat config`.
+pub fn repository_id(output: &str) -> Option<String> {
+    let config: Value = serde_json::from_str(&output[output.find('{')?..]).ok()?;
+    config["id"].as_str().map(str::to_owned)
+}
+
 #[derive(Deserialize)]
 struct ListedSnapshot {
     id: String,

@@ -86,8 +86,21 @@ fn hook() -> Format<Vec<Hook>> {
 fn patterns() -> Format<Vec<String>> {
     scalar(strings_schema(), ("a pattern or a list of patterns", REMEDY), |value| {
         let all = value.as_str().map(|one| vec![one.to_owned()]).or_else(|| as_words(value));
-        all.filter(|all| !all.iter().any(String::is_empty))
+        all.filter(|all| all.iter().all(|pattern| is_pattern(pattern)))
     })
+}
+
+/// restic refuses a bracket that is not closed, and a backslash that escapes nothing.
+fn is_pattern(text: &str) -> bool {
+    let (mut letters, mut is_open) = (text.chars(), false);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' if letters.next().is_none() => return false,
+            '[' | ']' => is_open = letter == '[',
+            _ => {}
+        }
+    }
+    !is_open && !text.is_empty()
 }
 
 fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String> {
@@ -140,6 +153,7 @@ mod tests {
             (json!({"before": " "}), "before"),
             (json!({"after": []}), "after"),
             (json!({"exclude": [1]}), "exclude"),
+            (json!({"exclude": "[abc"}), "exclude"),
             (json!({"stop": "no"}), "stop"),
         ] {
             assert!(FORMAT.parse(KEY, &value).1[0].key.ends_with(part), "{value}");

@@ -1,7 +1,7 @@
 //! Warns about misspelt or misplaced `x-` keys, which Compose accepts silently. Each key's own module validates its
 //! value.
 
-use super::{schema, standby};
+use super::{backup, schema, standby};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::nearest;
 use muster_compose::project::Project;
@@ -16,7 +16,18 @@ pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
             notes.add(format!("{path}.{key}"), Verdict::Ignored, "it is set on a service", remedy);
         }
         for (index, mount) in service.volumes.iter().enumerate() {
-            check_spelling(&format!("{path}.volumes[{index}]"), mount.other.keys(), notes);
+            let path = format!("{path}.volumes[{index}]");
+            check_spelling(&path, mount.other.keys(), notes);
+            if mount.other.contains_key(backup::KEY) {
+                let remedy =
+                    "set it on the service or the volume; `x-standby: false` leaves a path out";
+                notes.add(
+                    format!("{path}.{}", backup::KEY),
+                    Verdict::Ignored,
+                    "it is set on a mount",
+                    remedy,
+                );
+            }
         }
     }
     for (name, job) in &project.jobs {

@@ -357,6 +357,15 @@ fn replacement_lists_the_changed_settings() {
 }
 
 #[test]
+fn end_of_backups_is_listed() {
+    let mut app = revision(2, &[("web", deployment("a", 1))]);
+    let cluster = settled(app.clone());
+    app.deployments.get_mut(&"web".into()).unwrap().backup.volumes.skip = true;
+    let changes = cluster.look(|view| changes_of(view, &app.into()));
+    assert_eq!(Vec::from_iter(changes.iter().map(|it| &it.subject)), ["backups of web"]);
+}
+
+#[test]
 fn changed_route_is_listed_but_an_unchanged_companion_is_not() {
     let sidecar = Deployment { joins: Some("web".into()), ..deployment("b", 1) };
     let mut app = revision(2, &[("web", deployment("a", 1)), ("sidecar", sidecar)]);

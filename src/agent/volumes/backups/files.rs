@@ -52,6 +52,10 @@ async fn find(restic: &Restic<'_>, at: &BackupPath) -> Result<Found, ApiError> {
                 .to_owned(),
         ),
     })?;
+    let content = content.map_err(|_| {
+        ApiError::user(format!("`{}` is a link or a special file", path.as_str()))
+            .hint("name the folder that contains it")
+    })?;
     Ok(Found { snapshots, snapshot, path, content })
 }
 

@@ -13,13 +13,13 @@ use muster_api::{
 };
 use muster_backups::catalog::Catalog;
 use muster_backups::definition::{Definition, decode};
-use muster_backups::recovery::{AppRecovery, command, is_present, skipped};
+use muster_backups::recovery::{AppRecovery, command, is_present, present, skipped};
 use muster_backups::settings::{ClusterSettings, Policy, Recovery, SavedObject};
 use muster_logic::core::Core;
-use muster_model::{AppName, Snapshot};
+use muster_model::{AppName, Snapshot, WallSeconds};
 
 const NOT_RESTORED: &str = "hosts and people are not part of a backup: add more hosts with `muster host add`, \
-                            and invite people again with `muster operator add`";
+                            and invite people again with `muster operator create`";
 
 /// Returns the content of a definition or of the settings.
 async fn read<T: serde::de::DeserializeOwned>(
@@ -63,7 +63,7 @@ impl Agent {
         let until = catalog.snapshots.last().map_or(0, |snapshot| snapshot.at.0);
         let mut result =
             AppsRestored { cluster: catalog.cluster.clone(), until, ..AppsRestored::default() };
-        let (mut apps, mut objects) = (request.apps.clone(), Vec::new());
+        let (mut apps, mut objects, mut policy) = (request.apps.clone(), Vec::new(), None);
         if apps.is_empty() {
             let (saved, settings) = match catalog.settings() {
                 Some(snapshot) => {
@@ -77,14 +77,13 @@ impl Agent {
                 Some(settings) => {
                     apps.extend(settings.apps);
                     result.notes.extend(settings.manual);
-                    result.settings.extend(
-                        self.restore_policy(cluster, &restic, settings.policy, request.dry_run)
-                            .await?,
-                    );
-                    objects = settings.objects;
+                    (objects, policy) = (settings.objects, Some(settings.policy));
                 }
                 None => result.notes.push("the backups have no settings of the cluster".to_owned()),
             }
+            result.notes.extend(catalog.apps_since(WallSeconds(0)).difference(&apps).map(|app| {
+                format!("app `{app}` is left out, because it no longer ran; `muster restore {app}` brings it back")
+            }));
         }
         let (saved, objects) = (objects.clone(), Arc::new(objects));
         let missing = move |core: &Core| -> BTreeSet<String> {
@@ -104,7 +103,16 @@ impl Agent {
         for (app, definition) in cluster.read_definitions(&restic, &catalog, &request, apps).await?
         {
             let restore = async {
-                let Some(definition) = definition? else { return Ok(skipped(&app, None)) };
+                let Some(definition) = definition? else {
+                    let is_done = progress.as_ref().is_some_and(|it| !it.pending.contains(&app));
+                    let is_accepted =
+                        is_done || request.force || catalog.cluster == cluster.identity.cluster();
+                    let (catalog, app) = (Arc::clone(&catalog), app.clone());
+                    return cluster
+                        .core
+                        .query(move |core| present(&core.view(), &catalog, &app, is_accepted))
+                        .await;
+                };
                 let (catalog, objects, asked) =
                     (Arc::clone(&catalog), Arc::clone(&objects), request.clone());
                 let plan = move |core: &Core| {
@@ -133,6 +141,10 @@ impl Agent {
             }
             self.note_progress(cluster, &catalog, failed).await?;
         }
+        // Last, so that a frequent schedule does not hold up the restore.
+        if let Some(policy) = policy {
+            result.settings.extend(self.restore_policy(cluster, policy, request.dry_run).await?);
+        }
         Ok(result)
     }
 
@@ -153,10 +165,10 @@ impl Agent {
     async fn restore_policy(
         &self,
         cluster: &Cluster,
-        restic: &Restic<'_>,
         saved: Policy,
         dry_run: bool,
     ) -> Result<Option<String>, ApiError> {
+        let restic = Restic::new(self, cluster).await?;
         let current = Policy::of(restic.settings());
         if current == saved || current != Policy::of(&default_settings()) {
             return Ok(None);
@@ -195,7 +207,7 @@ impl Cluster {
                 .hint("name one app, and give its copy another name of lowercase letters, digits, `-` and `_`"));
         }
         let taken = ApiError::user(format!("app `{name}` already exists"))
-            .hint(format!("choose another name, or remove it with `muster down -v -p {name}`"));
+            .hint("choose another name for the copy");
         if self.core.query(move |core| is_present(&core.view(), &name)).await? {
             Err(taken)
         } else {

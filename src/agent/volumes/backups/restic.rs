@@ -9,11 +9,11 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 
 use self::container::Invocation;
-use super::settings::{not_configured, read};
+use super::settings::{KnownRepository, not_configured, read};
 use crate::cluster::Cluster;
 use crate::containers::tool::Tool;
 use crate::handle::Agent;
-use muster_api::{ApiError, VolumeContent};
+use muster_api::{ApiError, VolumeContent, VolumeEntryKind};
 use muster_backups::retention::expired;
 use muster_backups::settings::Recovery;
 use muster_logic::volumes::backups::Source;
@@ -26,6 +26,7 @@ use muster_storage::restic::output::Summary;
 use muster_storage::restic::{APP, HOST_ROOT, memory, output};
 use muster_sync::SINGLE_FILE;
 
+const READ_CONFIG: [&str; 3] = ["cat", "config", "--no-lock"];
 /// Tag of the snapshots of volumes and images.
 const DATA_TAG: &str = "muster";
 /// Tag of definitions and settings, which older versions would take for volumes.
@@ -86,7 +87,8 @@ impl<'r> Restic<'r> {
             let _ = tokio::fs::remove_file(&keys).await;
         }
         match self.open().await {
-            Err(ResticError::NoRepository) => {
+            // Otherwise, a host whose file server is not mounted would get a repository of its own.
+            Err(ResticError::NoRepository) if self.known_id().await.is_none() => {
                 self.run(&Invocation::quick(&["init"])).await.map(|_| ())
             }
             opened => opened,
@@ -100,14 +102,43 @@ impl<'r> Restic<'r> {
 
     /// Checks that this host can use the repository.
     pub(super) async fn open(&self) -> Result<(), ResticError> {
-        self.run(&Invocation::quick(&["cat", "config", "--no-lock"])).await.map(|_| ())
+        self.identify(&Invocation::quick(&READ_CONFIG)).await.map(drop)
+    }
+
+    /// Lets all hosts expect the repository that this one finds, unless they know theirs.
+    pub(super) async fn remember(&self) -> Result<(), ApiError> {
+        if self.known_id().await.is_none() {
+            let id = self.identify(&Invocation::quick(&READ_CONFIG)).await?;
+            let known =
+                id.map(|id| KnownRepository { address: self.settings.shown_repository(), id });
+            self.agent
+                .write_stored(self.cluster, KnownRepository::name(), known.as_ref(), |_| true)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn known_id(&self) -> Option<String> {
+        let known =
+            self.cluster.core.query(|core| core.state().stored_json(&KnownRepository::name()));
+        let known: KnownRepository = known.await.ok()??;
+        (known.address == self.settings.shown_repository()).then_some(known.id)
+    }
+
+    /// Returns the id of the repository, and fails if the cluster knows another one.
+    async fn identify(&self, call: &Invocation) -> Result<Option<String>, ResticError> {
+        let id = output::repository_id(&self.run(call).await?);
+        match self.known_id().await {
+            Some(known) if id.as_ref() != Some(&known) => Err(ResticError::OtherRepository),
+            Some(_) | None => Ok(id),
+        }
     }
 
     /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backup_lock`].
     pub(super) async fn await_open(&self) -> Result<(), ResticError> {
-        let mut call = Invocation::new(&["cat", "config", "--no-lock"]);
+        let mut call = Invocation::new(&READ_CONFIG);
         call.activity = Some("opening the repository".to_owned());
-        self.run(&call).await.map(|_| ())
+        self.identify(&call).await.map(drop)
     }
 
     /// Backs up a volume from the Docker volume `from`, which is the volume itself, or a copy made at `copied`.
@@ -229,7 +260,7 @@ impl<'r> Restic<'r> {
         &self,
         snapshot: &Snapshot,
         path: &InnerPath,
-    ) -> Result<Option<VolumeContent>, ResticError> {
+    ) -> Result<Option<Result<VolumeContent, VolumeEntryKind>>, ResticError> {
         let path = path.below(&snapshot.path);
         let output = self
             .run(&Invocation::quick(&["ls", "--json", "--no-lock", &snapshot.id, &path]))

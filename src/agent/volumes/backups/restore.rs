@@ -15,11 +15,14 @@ use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
 use crate::volumes::missing::check_disk;
 use muster_api::{ApiError, RestoreVolumes, RestoredVolume, VolumesRestored};
+use muster_backups::catalog::mismatch;
 use muster_backups::history::{Doubts, entry, lacking};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Freeze};
-use muster_logic::volumes::backups::restore::{SnapshotSelector, choose, is_moving, spec_here};
+use muster_logic::volumes::backups::restore::{
+    RestoreError, SnapshotSelector, choose, is_moving, spec_here,
+};
 use muster_logic::volumes::backups::together::Step;
 use muster_logic::volumes::snapshots::is_on_trial;
 use muster_model::{
@@ -184,6 +187,10 @@ impl Agent {
             unverified_folder(storage, name)
                 .await
                 .map_err(|reason| format!("volume `{name}`: {reason}"))?;
+            // The next attempt must notice if this disk is gone.
+            if order.awaited_by.is_some() && storage.id_of(name).is_none() {
+                storage.note_disk(name).await.map_err(|error| error.sentence())?;
+            }
             let new = TempVolume::create(storage, name).await?;
             restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
             flush(new.folder.clone()).await?;
@@ -300,8 +307,12 @@ fn prepare(
         cluster: cluster.to_owned(),
     };
     let view = core.view();
-    let chosen = choose(&view, (revision, plan), &selector, snapshots)
-        .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
+    let chosen = choose(&view, (revision, plan), &selector, snapshots).map_err(|error| {
+        let reason =
+            matches!(error, RestoreError::NoSnapshot { .. }).then(|| mismatch(snapshots, request));
+        let reason = reason.flatten().map(|reason| format!(": {reason}")).unwrap_or_default();
+        ApiError::user(format!("{error}{reason}")).hint(error.hint())
+    })?;
     let (mut volumes, mut by_host) = (Vec::new(), HostRestores::new());
     volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
         host: view.host_name(view.me),

@@ -9,10 +9,11 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls::HostRestore;
 use muster_api::{ApiError, Principal, RestoreState, RestoredApp, RestoredVolume};
-use muster_backups::adapt::{on_hold, repin};
+use muster_backups::adapt::{include_folders, on_hold, repin};
 use muster_backups::recovery::AppRecovery;
 use muster_backups::targets::{Target, targets};
 use muster_logic::core::Core;
+use muster_logic::volumes::protection;
 use muster_model::{AWAITS_RESTORE_SUFFIX, RevisionId, StoredKind, registry_of_image};
 
 /// Maximum wait until the services with data have hosts.
@@ -29,6 +30,9 @@ impl Agent {
         mut plan: AppRecovery,
         command: Option<String>,
     ) -> RestoredApp {
+        if let Err(error) = self.locate_data(cluster, &mut plan).await {
+            plan.report.problems.push(problem(error));
+        }
         let result = match command.filter(|_| plan.report.problems.is_empty()) {
             Some(command) => self.bring_back(cluster, principal, restic, &mut plan, &command).await,
             None => self.check_plan(cluster, &mut plan).await,
@@ -39,6 +43,28 @@ impl Agent {
             report.state = RestoreState::Failed;
         }
         report
+    }
+
+    async fn locate_data(&self, cluster: &Cluster, plan: &mut AppRecovery) -> Result<(), ApiError> {
+        let (found, mut located) = (self.query_data(cluster, plan.names()).await?, plan.clone());
+        let locate = move |core: &Core| {
+            located.locate(&core.view(), &found);
+            located
+        };
+        *plan = cluster.core.query(locate).await?;
+        Ok(())
+    }
+
+    /// Makes sure that the folders of an app are managed, as they were in the cluster that saved them.
+    async fn manage_folders(&self, cluster: &Cluster, plan: &AppRecovery) -> Result<(), ApiError> {
+        let before = cluster.core.query(|core| protection::settings(core.state())).await?;
+        let mut settings = before.clone();
+        include_folders(&mut settings, &plan.revision, plan.folders.iter());
+        if settings != before {
+            self.write_stored(cluster, protection::stored_name(), Some(&settings), |_| true)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Adds the ports that are taken and the images that are nowhere to be had.
@@ -76,6 +102,7 @@ impl Agent {
                 plan.report.volumes.iter_mut().filter(|volume| volume.snapshot == *snapshot);
             entries.for_each(|volume| volume.host.clone_from(&cluster.settings.name));
         }
+        self.manage_folders(cluster, plan).await?;
         let mut revision = plan.revision.clone();
         let pin = move |core: &Core| {
             repin(&core.view(), &mut revision);

@@ -64,7 +64,11 @@ impl Agent {
             true => restic.await_open().await,
             false => restic.open().await,
         };
-        let opened = opened.map_err(|error| error.to_string());
+        let mut opened = opened.map_err(|error| error.to_string());
+        // For repositories that an older version has set.
+        if opened.is_ok() && !definitions.is_empty() {
+            opened = restic.remember().await.map_err(|error| error.message);
+        }
         let refused = found.refused.into_iter().map(|(source, reason)| (source, Err(reason)));
         let (refused, now) = (Vec::from_iter(refused), cluster.core.now().wall);
         cluster.report_backups(|report| record_results(&mut report.volumes, &refused, now)).await?;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::restic::Restic;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -21,6 +23,19 @@ const DEFAULT_SCHEDULE: &str = "0 3 * * *";
 
 fn name() -> StoredName {
     StoredName { kind: StoredKind::Backup, name: "volumes".to_owned() }
+}
+
+/// The repository that the cluster has found at an address. The same path may lead elsewhere on another host.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct KnownRepository {
+    pub(super) address: String,
+    pub(super) id: String,
+}
+
+impl KnownRepository {
+    pub(super) fn name() -> StoredName {
+        StoredName::new(StoredKind::Backup, "repository")
+    }
 }
 
 /// Returns the settings, if there are any.
@@ -59,6 +74,7 @@ impl Agent {
         // All hosts expect the server that this one has found.
         settings.known_hosts = settings.known_hosts.or(keys);
         self.write_backup_settings(cluster, &settings).await?;
+        Restic::with_settings(self, cluster, settings.clone()).remember().await?;
         let local = async { Ok(true) };
         let (_, unreachable_from) =
             self.call_all(cluster, local, &calls::TryRepository, CHECK_TIMEOUT).await?;
@@ -98,7 +114,9 @@ impl Agent {
         if cluster.core.query(|core| core.state().stored_info(&name()).is_none()).await? {
             return Err(not_configured());
         }
-        self.change_stored(cluster, vec![StoredChange { name: name(), file: None }]).await
+        let removals =
+            [name(), KnownRepository::name()].map(|name| StoredChange { name, file: None });
+        self.change_stored(cluster, removals.into()).await
     }
 }
 

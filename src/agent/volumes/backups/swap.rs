@@ -160,6 +160,8 @@ impl Agent {
         for Entry { volume, temporary, .. } in &swap.volumes {
             let found = self.storage.volume(temporary).await.map_err(|error| error.sentence())?;
             let Some(found) = found else { continue };
+            // Only succeeds for the empty folder that stood in for a file.
+            let _ = tokio::fs::remove_dir(found.folder.join(muster_sync::SINGLE_FILE)).await;
             let moved =
                 set_folder_aside(&self.storage, (volume, found.folder), Reason::Restored, swap.at);
             moved.await.map_err(|failure| failure.reason)?;

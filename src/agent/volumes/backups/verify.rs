@@ -56,7 +56,12 @@ impl Agent {
         let apps = request.apps.clone();
         let query =
             move |core: &Core| apps.iter().try_for_each(|app| running(core.state(), app).map(drop));
-        cluster.core.query(query).await??;
+        let hint = "only running apps are tested; see what a removed one has with `muster restore APP --dry-run`";
+        cluster
+            .core
+            .query(query)
+            .await?
+            .map_err(|error| ApiError { hint: Some(hint.to_owned()), ..error })?;
         Restic::new(self, cluster).await?.open().await?;
         let (local, call) =
             (self.test_apps(cluster, &request.apps), calls::TestBackups(request.clone()));

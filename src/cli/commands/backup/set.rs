@@ -1,14 +1,15 @@
 //! `muster backup set`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use crate::Context;
 use crate::commands::cluster::passphrase::{first_line, prompt};
 use crate::commands::run::read_variables;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
-use crate::ui::terminal;
 use crate::ui::text_file::read;
-use muster_api::{SetBackups, SilentHost};
+use crate::ui::{show, terminal};
+use muster_api::{ScheduleBackupTests, SetBackups, SilentHost};
 use muster_model::{Retention, Schedule, shown_repository};
 
 const PASSWORD_PROMPT: &str = "password";
@@ -17,7 +18,10 @@ const PASSWORD_PROMPT: &str = "password";
 ///
 /// The repository is a folder that every host mounts at the same path, such as `/mnt/nas/backups`, or an address as for
 /// restic: `sftp:user@host:/path`, `s3:https://host/bucket` or `rest:https://host/`. It is created if it does not
-/// exist. To change settings later, name the same repository again: what you leave out stays as it is.
+/// exist. To change settings later, name the same repository again: what you leave out stays as it is, and 0 turns a
+/// `--keep` option off.
+///
+/// Whoever has the repository and its password can read the data and the secrets of all apps.
 #[derive(Debug, clap::Args)]
 pub(super) struct SetArgs {
     /// Folder or address of the repository
@@ -51,6 +55,9 @@ pub(super) struct SetArgs {
     no_schedule: bool,
     #[command(flatten)]
     keep: RetentionArgs,
+    /// Days between test restores of each backup; 0 turns them off [default: 30]
+    #[arg(long, value_name = "DAYS")]
+    test_every: Option<u32>,
     /// Image with restic [default: `restic/restic`, in a version that was tested with muster]
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -80,22 +87,34 @@ struct RetentionArgs {
 }
 
 impl RetentionArgs {
-    /// Returns the retention, or `None` without options.
-    fn retention(&self) -> Option<Retention> {
+    /// Returns `base` with these changes, or `None` without options.
+    fn apply(&self, base: Retention) -> Option<Retention> {
         let Self { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly } =
-            self;
+            *self;
         let all = [keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly];
-        let [last, hourly, daily, weekly, monthly, yearly] = all.map(|n| n.unwrap_or_default());
-        let is_set = all.iter().any(|n| n.is_some());
-        is_set.then_some(Retention { last, hourly, daily, weekly, monthly, yearly })
+        all.iter().any(Option::is_some).then(|| Retention {
+            last: keep_last.unwrap_or(base.last),
+            hourly: keep_hourly.unwrap_or(base.hourly),
+            daily: keep_daily.unwrap_or(base.daily),
+            weekly: keep_weekly.unwrap_or(base.weekly),
+            monthly: keep_monthly.unwrap_or(base.monthly),
+            yearly: keep_yearly.unwrap_or(base.yearly),
+        })
     }
+}
+
+fn describe(Retention { last, hourly, daily, weekly, monthly, yearly }: Retention) -> String {
+    let counts = [last, hourly, daily, weekly, monthly, yearly].into_iter();
+    let all = counts.zip(["newest", "hourly", "daily", "weekly", "monthly", "yearly"]);
+    show::list(all.filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{count} {kind}")))
 }
 
 pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let known = client.volume_backups().await?.settings;
-    let is_new = known.is_none_or(|known| known.repository != shown_repository(&args.repository));
+    let known = known.filter(|known| known.repository == shown_repository(&args.repository));
+    let is_new = known.is_none();
     let password = match &args.password_file {
         Some(path) => Some(first_line(PASSWORD_PROMPT, path)?),
         None if is_new && terminal::can_prompt() => {
@@ -123,11 +142,16 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         client_certificate: args.tls_client_cert.as_deref().map(read).transpose()?,
         schedule,
         no_schedule: args.no_schedule,
-        keep: args.keep.retention(),
+        keep: args.keep.apply(known.map_or(Retention::NONE, |known| known.keep)),
         image: args.image,
     };
     context.set_interrupt_hint("the settings may have been stored; check with `muster backup ls`");
-    let view = client.set_backups(&request).await?;
+    let mut view = client.set_backups(&request).await?;
+    if let Some(days) = args.test_every {
+        let scheduled = client.schedule_backup_tests(&ScheduleBackupTests { days }).await;
+        let partial = "`--test-every` was not stored, but the other settings were";
+        view.test_days = scheduled.inspect_err(|_| context.printer.warn(partial))?.test_days;
+    }
     if context.json {
         return context.finish_with_json(&view);
     }
@@ -136,10 +160,32 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         None => "only with `muster backup run`".to_owned(),
     };
     context.printer.say(&format!("volumes are backed up to `{}`: {when}", view.repository));
+    context.printer.say(&format!("backups that are kept: {}", describe(view.keep)));
+    match args.test_every {
+        Some(0) => context.printer.say("backups are only tested with `muster backup check APP`"),
+        Some(days) => {
+            let days = show::count(days as usize, "day");
+            context
+                .printer
+                .say(&format!("each backup is restored as a test at intervals of {days}"));
+        }
+        None => {}
+    }
     for SilentHost { host, reason } in &view.unreachable_from {
         context.printer.warn(&format!("host `{host}` cannot use the repository: {reason}"));
     }
     if is_new {
+        // A mistyped address leads to an empty repository.
+        if let Ok(snapshots) = client.snapshots().await {
+            let apps: BTreeSet<_> = snapshots.iter().flat_map(|snapshot| &snapshot.apps).collect();
+            context.printer.say(&match apps.is_empty() {
+                true => "the repository is new, or has no backups of data yet".to_owned(),
+                false => format!(
+                    "it has backups of {}; `muster restore --all` brings them back",
+                    show::quoted_list(&apps)
+                ),
+            });
+        }
         context.printer.say(
             "store the password outside the cluster too; without it, nobody can read the backups",
         );

@@ -105,7 +105,8 @@ fn warn_about_gaps(SourceView { source, variables, .. }: &SourceView, context: &
     if !source.remote {
         let directory = &source.directory;
         warn(format!(
-            "the project folder was `{directory}` on a host; relative mounts only find their data there"
+            "the project folder was `{directory}` on a host; relative mounts only find their data there, so copy \
+             these files into it before `muster up`"
         ));
     }
     if !source.folders.is_empty() {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::view::ClusterView;
+use crate::volumes::copyable::{SHARED, skip_reason};
 use crate::volumes::folders::{DISAPPEARED, ON_FILE_SERVER, SPECIAL_FILE};
 use crate::volumes::protection::{choice, is_disposable, is_host_path, settings};
 use muster_model::{Deployment, Reach, Revision, VolumeSpec, is_path_name};
 
 pub(super) const EXCLUDED: &str = "`x-backup` excludes it";
-const SHARED: &str = "it is on a file server";
 
 /// Data that is not backed up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,18 +28,6 @@ impl Gap {
 /// Describes a volume or path for users.
 pub fn describe(name: &str) -> String {
     if is_path_name(name) { format!("`{name}`") } else { format!("volume `{name}`") }
-}
-
-/// Returns why a volume cannot be backed up.
-pub(crate) fn skip_reason(spec: &VolumeSpec) -> Option<&'static str> {
-    let is_plain = spec.driver.as_deref().is_none_or(|driver| driver == "local")
-        && spec.driver_opts.is_empty();
-    match spec.reach() {
-        Reach::Everywhere => Some(SHARED),
-        Reach::Memory => Some("it is in memory"),
-        Reach::Host if !is_plain => Some("it has a driver or driver options"),
-        Reach::Host => None,
-    }
 }
 
 /// Like [`skip_reason`], with the remedy.

@@ -118,10 +118,14 @@ impl RestoreError {
                 "mount the folder as it was in the backup, or restore the rest with `--volume`"
                     .to_owned()
             }
-            Self::NoHost { .. } => "start the app with `muster up` first".to_owned(),
+            Self::NoHost { .. } => {
+                "run `muster down` for the app, then try again; backups of 0.2.0 and earlier need \
+                                    `muster up` instead"
+                    .to_owned()
+            }
             Self::DeadHost { host, .. } => format!(
-                "if the host is permanently lost, run `muster node rm --force {host}`, then try \
-                 again"
+                "if the host is permanently lost, run `muster down` for the app and `muster node rm --force {host}`, \
+                 then try again"
             ),
         }
     }
@@ -170,7 +174,10 @@ pub fn choose(
     let candidates = |volume: &str, host: Option<&String>| {
         let matching = snapshots.iter().filter(|snapshot| {
             let is_in_time = match named {
-                Some(named) => snapshot.id == named.id,
+                Some(named) => {
+                    snapshot.id == named.id
+                        || snapshot.volume == named.volume && snapshot.at < named.at
+                }
                 None => selector.until.is_none_or(|until| snapshot.at <= until),
             };
             snapshot.volume == volume
@@ -181,7 +188,11 @@ pub fn choose(
         matching.sort_by_key(|snapshot| (snapshot.cluster == selector.cluster, snapshot.at));
         matching
     };
-    let images = candidates(&archive, selector.host.as_ref()).pop().filter(|_| wants_images);
+    let is_allowed = |one: &Snapshot| named.is_none_or(|named| one.id == named.id);
+    let images = candidates(&archive, selector.host.as_ref())
+        .into_iter()
+        .rfind(is_allowed)
+        .filter(|_| wants_images);
     let mut chosen =
         Chosen { images: images.map(|snapshot| (lost, snapshot)), ..Chosen::default() };
     let is_selected = named.is_some() || selector.volume.is_some();
@@ -193,7 +204,10 @@ pub fn choose(
         let from = if is_per_host { host_name.as_ref() } else { selector.host.as_ref() };
         let former = places.former_name(&volume).map(|name| candidates(name, from));
         let mut earlier = [former.unwrap_or_default(), candidates(&volume, from)].concat();
-        let Some(snapshot) = earlier.pop().filter(|_| is_selected || !is_excluded) else {
+        let position = earlier.iter().rposition(is_allowed);
+        let Some(snapshot) =
+            position.filter(|_| is_selected || !is_excluded).map(|at| earlier.remove(at))
+        else {
             if is_expected && named.is_none() && selector.host.is_none() {
                 chosen.lacking.insert(volume.clone());
             }

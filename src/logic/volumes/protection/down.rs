@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::paths::choice;
 use super::units::{self, Kind, Transfers, Unit, overlap};
 use crate::view::ClusterView;
-use crate::volumes::backups::skip_reason;
+use crate::volumes::copyable::skip_reason;
 use crate::volumes::handover::{has_or_awaits, moved_to};
 use muster_model::{DataChoice, HostId, Protection, SealedRevision};
 

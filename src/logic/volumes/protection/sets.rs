@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::units::{Kind, Transfers, Unit, overlap};
 use crate::view::ClusterView;
-use crate::volumes::backups::skip_reason;
+use crate::volumes::copyable::skip_reason;
 use crate::volumes::folders::awaits_replica;
 use crate::volumes::standby::strictest;
 use muster_model::{

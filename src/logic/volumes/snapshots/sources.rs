@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::SnapshotError;
 use crate::view::ClusterView;
-use crate::volumes::backups::skip_reason;
+use crate::volumes::copyable::skip_reason;
 use crate::volumes::folders::{anonymous_volumes, host_of};
 use crate::volumes::protection::{Proposal, Survey, choice_command, is_host_path, settings};
 use muster_model::{
