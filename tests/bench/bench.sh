@@ -23,6 +23,7 @@ source "$HERE/floating.sh"
 source "$HERE/moves.sh"
 source "$HERE/standby.sh"
 source "$HERE/snapshots.sh"
+source "$HERE/backups.sh"
 source "$HERE/web.sh"
 source "$HERE/visits.sh"
 source "$HERE/wan.sh"
@@ -43,7 +44,7 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy downtime config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
-                                standby pauses takeover snapshots burst restarts gossip
+                                standby pauses takeover snapshots backups burst restarts gossip
                                 examples web visits dashboard install deaths scale build updates (all of these; the
                                 last three take ten to fifteen minutes each), soak (half an hour),
                 stress (updates on a busy machine, two hours), previous (beside an earlier version)
@@ -289,9 +290,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy downtime config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots floating examples web visits dashboard install deaths scale build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy downtime config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots backups floating examples web visits dashboard install deaths scale build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|downtime|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|downtime|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|backups|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT
