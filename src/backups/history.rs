@@ -1,6 +1,6 @@
 //! Finds the points in the backups of a volume at which its data was lost, and so which backups are doubtful.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
@@ -38,9 +38,16 @@ impl Loss {
 
 /// Returns the last good backup of each volume whose newest one is doubtful, with the loss. `all` is oldest first.
 pub fn recent_losses(all: &[Snapshot], now: WallSeconds) -> Vec<(&Snapshot, Loss)> {
+    // Data keeps its history when it changes hosts, unless each host has its own.
+    let mut hosts = BTreeMap::new();
+    let shared = all
+        .iter()
+        .filter(|one| *hosts.entry((&one.volume, one.run)).or_insert(&one.host) != &one.host);
+    let per_host: BTreeSet<&String> = shared.map(|snapshot| &snapshot.volume).collect();
     let mut series: BTreeMap<_, Vec<&Snapshot>> = BTreeMap::new();
     for snapshot in all {
-        series.entry((&snapshot.volume, &snapshot.host)).or_default().push(snapshot);
+        let host = per_host.contains(&snapshot.volume).then_some(&snapshot.host);
+        series.entry((&snapshot.volume, host)).or_default().push(snapshot);
     }
     series.retain(|_, all| {
         all.last().is_some_and(|last| now.0.saturating_sub(last.at.0) < DOUBT_SECONDS)
@@ -76,7 +83,8 @@ fn recent_loss<'s>(series: &[&'s Snapshot]) -> Option<(&'s Snapshot, Loss)> {
         let good = series[index - 1];
         let is_recent = newest.at.0.saturating_sub(series[index].at.0) < DOUBT_SECONDS;
         // Restored data has not started out empty.
-        let is_restored = newest.origin.is_none() && !has_shrunk(good, newest);
+        let is_restored =
+            series[index..].iter().any(|later| later.origin.is_none() && !has_shrunk(good, later));
         (is_recent && !is_restored).then_some((good, loss))
     })
 }
@@ -101,14 +109,14 @@ pub struct Doubts<'s> {
     all: &'s [Snapshot],
     /// The newest chosen backup of data.
     newest: Option<&'s Snapshot>,
-    /// One for each doubt.
-    pub problems: Vec<Refusal>,
+    /// Each doubt, with the last time before it.
+    found: Vec<(String, WallSeconds)>,
 }
 
 impl<'s> Doubts<'s> {
     /// `all` is the content of the repository.
     pub fn new(all: &'s [Snapshot], chosen: impl Iterator<Item = &'s Snapshot>) -> Self {
-        Self { all, newest: chosen.max_by_key(|snapshot| snapshot.at), problems: Vec::new() }
+        Self { all, newest: chosen.max_by_key(|snapshot| snapshot.at), found: Vec::new() }
     }
 
     /// Returns the entry of a plan for a chosen backup. `earlier` has the other candidates, oldest first.
@@ -127,16 +135,12 @@ impl<'s> Doubts<'s> {
                 shown.pop();
                 shown.push(good);
             }
-            let at = timestamp(end_of_run(good, self.all));
-            let what = loss.describe();
-            let hint = format!(
-                "restore the state before that with `--at {at}`, or this one with `--force`"
-            );
-            (format!("it {what} after {at}"), hint)
+            let at = end_of_run(good, self.all);
+            (format!("it {} after {}", loss.describe(), timestamp(at)), at)
         });
         let doubt = lost.or_else(|| self.other_moment(chosen));
-        self.problems.extend(doubt.iter().map(|(doubt, hint)| {
-            problem(format!("the newest backup of {} is doubtful: {doubt}", describe(volume)), hint)
+        self.found.extend(doubt.iter().map(|(doubt, at)| {
+            (format!("the newest backup of {} is doubtful: {doubt}", describe(volume)), *at)
         }));
         RestoredVolume {
             earlier: shown.into_iter().cloned().collect(),
@@ -146,16 +150,20 @@ impl<'s> Doubts<'s> {
     }
 
     /// A database must not come back with files from another day.
-    fn other_moment(&self, chosen: &Snapshot) -> Option<(String, String)> {
+    fn other_moment(&self, chosen: &Snapshot) -> Option<(String, WallSeconds)> {
         let newest =
             self.newest.filter(|newest| newest.run.zip(chosen.run).is_some_and(|(a, b)| a != b))?;
-        let at = timestamp(end_of_run(chosen, self.all));
-        Some((
-            format!("it is from an earlier moment than that of {}", describe(&newest.volume)),
-            format!(
-                "restore the app as of that moment with `--at {at}`, or mix both with `--force`"
-            ),
-        ))
+        let doubt =
+            format!("it is from an earlier moment than that of {}", describe(&newest.volume));
+        Some((doubt, end_of_run(chosen, self.all)))
+    }
+
+    /// Returns one problem for each doubt. All of them name the last time that was good for the whole app.
+    pub fn problems(self) -> Vec<Refusal> {
+        let at = timestamp(self.found.iter().map(|(_, at)| *at).min().unwrap_or_default());
+        let hint =
+            format!("restore the state before that with `--at {at}`, or this one with `--force`");
+        self.found.into_iter().map(|(message, _)| problem(message, &hint)).collect()
     }
 }
 
@@ -222,11 +230,23 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_that_a_restore_has_undone_is_not_taken_for_the_current_one() {
+        let on = |host: &str, day, origin: Option<&str>| Snapshot {
+            host: host.to_owned(),
+            origin: origin.map(str::to_owned),
+            ..nightly("db", day, 100)
+        };
+        let all =
+            [on("a", 1, None), on("a", 2, Some("x")), on("b", 3, None), on("c", 4, Some("y"))];
+        assert_eq!(recent_losses(&all, all[3].at), [(&all[2], Loss::StartedOver)]);
+    }
+
+    #[test]
     fn volumes_from_different_backups_are_doubtful() {
         let all = [nightly("db", 1, 5), nightly("files", 2, 5)];
         let mut doubts = Doubts::new(&all, all.iter());
         assert_eq!(doubts.review("files", &all[1], &[]).doubt, None);
         assert!(doubts.review("db", &all[0], &[]).doubt.is_some());
-        assert_eq!(doubts.problems.len(), 1);
+        assert_eq!(doubts.problems().len(), 1);
     }
 }

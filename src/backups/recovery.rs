@@ -210,7 +210,7 @@ impl AppRecovery {
             self.parts.push((part.clone(), snapshot.clone()));
         }
         if request.at.is_none() {
-            self.report.problems.extend(doubts.problems);
+            self.report.problems.extend(doubts.problems());
         }
     }
 

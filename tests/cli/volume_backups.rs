@@ -14,8 +14,10 @@ fn cluster() -> Cluster {
     );
     cluster.sandbox.write("pass", "a b c\n");
     let set = cluster.run("backup set /mnt/nas --password-file pass");
-    let message = "volumes are backed up to `/mnt/nas`: only with `muster backup run`\nstore the \
-                 password outside the cluster too; without it, nobody can read the backups\n";
+    let message = "volumes are backed up to `/mnt/nas`: only with `muster backup run`\n\
+                   backups that are kept: 7 daily, 5 weekly, 12 monthly\n\
+                   it has backups of `shop`; `muster restore --all` brings them back\n\
+                   store the password outside the cluster too; without it, nobody can read the backups\n";
     check(&set, 0, "", message);
     cluster
 }
@@ -34,16 +36,24 @@ fn rows(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn one_retention_option_leaves_the_others_alone() {
+    let set = cluster().run("backup set /mnt/nas --keep-last 2 --keep-weekly 0");
+    assert!(set.stderr.contains("kept: 2 newest, 7 daily, 12 monthly\n"), "{set:?}");
+}
+
+#[test]
 fn settings_reach_the_agent_and_credentials_come_from_files() {
     let cluster = cluster();
     cluster.sandbox.write("keys", "AWS_ACCESS_KEY_ID=me\n");
     let options = "--env-file keys --schedule @daily --timezone Europe/Berlin --keep-daily 3";
     let set = cluster.run(&format!("backup set /mnt/nas {options}"));
-    check(&set, 0, "", "volumes are backed up to `/mnt/nas`: `@daily Europe/Berlin`\n");
+    let message = "volumes are backed up to `/mnt/nas`: `@daily Europe/Berlin`\n\
+                   backups that are kept: 3 daily, 5 weekly, 12 monthly\n";
+    check(&set, 0, "", message);
     let settings = cluster.agent.state().backups.clone().unwrap();
     assert_eq!(settings.password, None, "it is known");
     assert_eq!(settings.environment.unwrap()["AWS_ACCESS_KEY_ID"], "me");
-    assert_eq!(settings.keep.map(|keep| (keep.daily, keep.weekly)), Some((3, 0)));
+    assert_eq!(settings.keep.map(|keep| (keep.daily, keep.weekly)), Some((3, 5)));
     let other = cluster.run("backup set /mnt/other");
     let why = "error: a new repository needs a password\n  hint: use `--password-file FILE`\n";
     check(&other, 2, "", why);

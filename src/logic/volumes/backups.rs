@@ -8,6 +8,7 @@ pub mod images;
 mod locations;
 mod per_replica;
 mod places;
+mod quiesce;
 pub mod restore;
 pub mod rounds;
 pub mod together;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::connected::connected_groups;
 use self::coverage::{Gap, describe, has_no_local_data};
 use self::per_replica::replica_volumes;
+use self::quiesce::Quiesce;
 use super::handover::is_in_transit;
 use super::{down_apps, folders};
 use crate::plan::targets::spec_of;
@@ -137,20 +139,6 @@ struct VolumeUse {
     members: BTreeSet<ReplicaId>,
     /// Why it cannot be backed up, with the remedy.
     refusal: Option<String>,
-}
-
-/// What happens to the writers of a volume while it is copied.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Quiesce {
-    Nothing,
-    Pause,
-    Stop,
-}
-
-impl Quiesce {
-    fn of(stop: Option<bool>, by_default: Self) -> Self {
-        stop.map_or(by_default, |stop| if stop { Self::Stop } else { Self::Nothing })
-    }
 }
 
 impl VolumeUse {

@@ -16,7 +16,7 @@ use muster_backups::definition::{Definition, decode};
 use muster_backups::recovery::{AppRecovery, command, is_present, present, skipped};
 use muster_backups::settings::{ClusterSettings, Policy, Recovery, SavedObject};
 use muster_logic::core::Core;
-use muster_model::{AppName, Snapshot, WallSeconds};
+use muster_model::{AppName, Snapshot, StoredKind, WallSeconds};
 
 const NOT_RESTORED: &str = "hosts and people are not part of a backup: add more hosts with `muster host add`, \
                             and invite people again with `muster operator create`";
@@ -103,7 +103,7 @@ impl Agent {
         for (app, definition) in cluster.read_definitions(&restic, &catalog, &request, apps).await?
         {
             let restore = async {
-                let Some(definition) = definition? else {
+                let Some(mut definition) = definition? else {
                     let is_done = progress.as_ref().is_some_and(|it| !it.pending.contains(&app));
                     let is_accepted =
                         is_done || request.force || catalog.cluster == cluster.identity.cluster();
@@ -113,6 +113,10 @@ impl Agent {
                         .query(move |core| present(&core.view(), &catalog, &app, is_accepted))
                         .await;
                 };
+                if catalog.cluster == cluster.identity.cluster() {
+                    // A role that is gone was revoked.
+                    definition.objects.retain(|object| object.name.kind != StoredKind::Project);
+                }
                 let (catalog, objects, asked) =
                     (Arc::clone(&catalog), Arc::clone(&objects), request.clone());
                 let plan = move |core: &Core| {

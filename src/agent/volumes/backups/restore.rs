@@ -18,6 +18,7 @@ use muster_api::{ApiError, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_backups::catalog::mismatch;
 use muster_backups::history::{Doubts, entry, lacking};
 use muster_docker::CreateVolume;
+use muster_doctor::space_of;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::volumes::backups::restore::{
@@ -192,7 +193,19 @@ impl Agent {
                 storage.note_disk(name).await.map_err(|error| error.sentence())?;
             }
             let new = TempVolume::create(storage, name).await?;
-            restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
+            let free = space_of(&new.folder).map(|space| space.free);
+            if let Err(error) = restic.restore(snapshot, &new.name, false).await {
+                // Sparse files may fit nevertheless, so this is only known afterwards.
+                return Err(match snapshot.size.zip(free).filter(|(size, free)| size > free) {
+                    Some((size, free)) => {
+                        let (size, free) = (size / 1_000_000, free / 1_000_000);
+                        format!(
+                            "`{name}` needs {size} MB beside its current data, but only {free} MB are free"
+                        )
+                    }
+                    None => error.to_string(),
+                });
+            }
             flush(new.folder.clone()).await?;
             restored.push((name, new));
         }
@@ -333,7 +346,7 @@ fn prepare(
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
     let mut problems: Vec<_> = chosen.lacking.iter().map(|name| lacking(name)).collect();
-    problems.extend(doubts.problems.into_iter().filter(|_| request.at.is_none()));
+    problems.extend(doubts.problems().into_iter().filter(|_| request.at.is_none()));
     let restored = VolumesRestored { volumes, without: chosen.without, problems };
     Ok(PreparedRestore { restored, by_host, images: chosen.images })
 }

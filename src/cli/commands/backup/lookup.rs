@@ -11,6 +11,7 @@ use crate::ui::show;
 use crate::{Context, args};
 use muster_api::client::{Client, ClientError};
 use muster_api::{BackupPath, RestoreVolumes, RestoredVolume, VolumeContent, VolumesRestored};
+use muster_backups::history::Doubts;
 use muster_model::{
     AppName, Intent, SealedRevision, Snapshot, clean_path, folder_key, is_path_name,
 };
@@ -105,7 +106,15 @@ impl Lookup {
             }
         }
         let cluster = self.client.status().await?.cluster.unwrap_or_default();
-        browse(self.newest(&volume, wanted, &cluster)?.clone(), path, None, &self.client).await
+        let snapshot = self.newest(&volume, wanted, &cluster)?;
+        let earlier = self
+            .snapshots
+            .iter()
+            .filter(|one| one.volume == snapshot.volume && one.at < snapshot.at);
+        let earlier: Vec<Snapshot> = earlier.cloned().collect();
+        let doubt =
+            Doubts::new(&self.snapshots, [].into_iter()).review(&volume, snapshot, &earlier).doubt;
+        browse(snapshot.clone(), path, doubt, &self.client).await
     }
 
     /// Returns the name under which the app or the repository knows a volume or folder.

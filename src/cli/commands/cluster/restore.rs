@@ -86,8 +86,8 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
     {
         context.printer.say(&format!(
             "services with data wait until their host is back; if `{host}` is permanently lost, \
-             run `muster node rm --force {id}` to start them with empty volumes, then `muster \
-             restore APP` to get their data from a backup"
+             run `muster down` for their apps, then `muster node rm --force {id}`, then `muster \
+             restore APP` to get them back from a backup"
         ));
     }
     Ok(Outcome::Done)

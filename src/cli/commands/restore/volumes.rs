@@ -59,7 +59,12 @@ fn report_unchanged(request: &RestoreVolumes, plan: &VolumesRestored, context: &
     let is_named = |one: &&RestoredVolume| {
         request.at.as_ref().is_some_and(|at| one.snapshot.id.starts_with(at))
     };
-    if let Some(named) = plan.volumes.iter().find(is_named).filter(|_| !plan.without.is_empty()) {
+    if let Some(named) = plan
+        .volumes
+        .iter()
+        .find(is_named)
+        .filter(|_| request.volume.is_none() && !plan.without.is_empty())
+    {
         let (others, at) = (show::quoted_list(&plan.without), timestamp(named.snapshot.at));
         return context.printer.warn(&format!(
             "a snapshot has one volume, so this leaves out {others}, which may not match; a time, such as \
