@@ -78,6 +78,7 @@ def _options(state: State) -> list[tuple[str, float]]:
         if not app:
             weight = 1.0 if name in state.declared else 0
             options += [(f"down-v {name}", weight), (f"rollback {name}", weight)]
+            options.append((f"restore {name}", 2 * weight if state.snapshots else 0))
             continue
         weights = {"up": 0.7, "down": 1, "down-v": 0.7, "stop": 1, "restart": 1.2, "rm": 0.6, "rollback": 1.5, "job": 1}
         weights |= {"start": 4 if app.is_stopped else 0.2, "run": 5 if app.variant.dumps else 0}

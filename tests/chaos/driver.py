@@ -52,6 +52,7 @@ def compose_file(app: str, variant_name: str, version: int, receiver: str) -> di
     volume |= {"external": True} if variant.external else {}
     volume |= {"x-standby": {"every": "10s", "failover": variant.failover}} if variant.failover else {}
     db = service("db", KEEP_WRITING, variant.volume, [f"{key}:/data"])
+    db |= {"x-backup": {"stop": True}} if variant.linger_s else {}
     services, volumes = {"db": db | {"deploy": {"update_config": {"monitor": "1s"}}}}, {key: volume}
     if variant.dumps:
         dumps = variant.dumps.partition("_")[2]
@@ -101,7 +102,7 @@ class Driver:
         self.host = HOSTS[0]
 
     def perform(self, state: State, actions: list[Action]) -> list[Result]:
-        """Starts a second action when the first one has made a container stop, or has ended."""
+        """Starts a second action when the first one has made a container stop or pause, or has ended."""
         victims = {action.arguments[0] for action in actions if action.kind in (*FAULTS, "node-rm", "node-rm-force")}
         self.host = min(state.seen.members - set(state.faults) - victims)
         in_fault = bool(state.faults) or any(action.kind in FAULTS for action in actions)
@@ -111,7 +112,8 @@ class Driver:
         n_known = len(self.hosts.confirmations(0))
         with ThreadPoolExecutor(1) as threads:
             first = threads.submit(self.act, state, actions[0], timeout_s)
-            is_due = lambda: first.done() or any(one.stopping for one in self.hosts.confirmations(n_known))
+            is_stopping = lambda: any(one.stopping for one in self.hosts.confirmations(n_known))
+            is_due = lambda: first.done() or is_stopping() or (actions[0].kind == "backup" and self.hosts.has_paused())
             wait_until(is_due, COMMAND_MAX_S, interval=0.1)
             second = self.act(state, actions[1], timeout_s)
             return [first.result(), second]

@@ -195,6 +195,11 @@ class Hosts(Cluster):
                 found[host, data.parent.name] = frozenset().union(*(_read(log) or frozenset() for log in logs))
         return found
 
+    def has_paused(self) -> bool:
+        """Returns true if a container is paused on any host."""
+        lists = (self.get(host, "docker", "/containers/json") for host in self.pids)
+        return any(one["State"] == "paused" for listed in lists for one in listed)
+
     def containers(self) -> list[Container]:
         found = []
         for host, pid in self.pids.items():

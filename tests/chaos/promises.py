@@ -20,7 +20,9 @@ def snapshots(result: Result) -> list[tuple[str, str]]:
 
 def restored(result: Result) -> list[tuple[str, str, str]]:
     """Returns the volumes that `restore` has replaced, with their hosts and snapshots."""
-    volumes = result.json.get("volumes", [])
+    # The result for an app that had been removed is in `apps`. One with `problems` was refused.
+    apps = [app for app in result.json.get("apps", [result.json]) if not app.get("problems")]
+    volumes = [one for app in apps for one in app.get("volumes", [])]
     return [(one["volume"], one["host"], one["snapshot"]["id"]) for one in volumes if not one.get("failure")]
 
 

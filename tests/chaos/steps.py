@@ -16,7 +16,7 @@ class Variant:
     external: bool = False
     # The value of `x-standby.failover`; empty without standby copies.
     failover: str = ""
-    # How long `db` keeps running after SIGTERM.
+    # How long `db` keeps running after SIGTERM. If it does, backups stop it instead of pausing it.
     linger_s: int = 0
     # A second volume, to which only `muster run dump` writes.
     dumps: str = ""
@@ -75,7 +75,7 @@ class Action:
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """One action, or two: the second one begins when the first one stops a service."""
+    """One action, or two: the second one begins when the first one stops or pauses a service."""
 
     actions: tuple[Action, ...]
     # `done` or `refused` if the first action must end that way, and what it must print.

@@ -93,6 +93,7 @@ mod network {
 }
 
 mod volumes {
+    mod backups;
     mod command_sequences;
     mod disks;
     mod expiry;

@@ -552,8 +552,9 @@ fn move_of_shared_data_is_cancelled_by_moving_it_back_or_by_down() {
 #[test]
 fn app_of_a_lost_host_comes_back_from_its_stored_files_and_a_backup() {
     let file = CACHE.replace("/d/anonymous", "'./data:/data', './app.conf:/app.conf'");
-    let prepare = "mkdir -p cache/data && echo photo >cache/data/x && echo conf >cache/app.conf";
-    let cluster = &setup(&["busybox:1", RESTIC], prepare, &[("cache", &file)]);
+    let prepare = "mkdir -p cache/data && echo photo >cache/data/x && echo conf >cache/app.conf \
+                   && cp -r cache album";
+    let cluster = &setup(&["busybox:1", RESTIC], prepare, &[("cache", &file), ("album", &file)]);
     back_up(cluster);
     cluster.control(&["kill", "h1"]);
     wait_for("the host is removed", LONG_TIMEOUT, || {
@@ -562,11 +563,15 @@ fn app_of_a_lost_host_comes_back_from_its_stored_files_and_a_backup() {
     wait_for("the service waits", SHORT_TIMEOUT, || {
         sh(cluster, "h2", "MUSTER ps -p cache").stdout.contains("`muster up` starts over")
     });
-    sh(cluster, "h2", "MUSTER restart -p cache").assert_exit(1, "on a host in `/srv/cache`");
-    sh(cluster, "h2", "MUSTER restore -y cache").assert_exit(1, "`muster up` first");
+    sh(cluster, "h2", "MUSTER restart -p cache").assert_exit(1, "`muster restore cache`");
+    sh(cluster, "h2", "MUSTER restore -y album").assert_exit(1, "run `muster down`");
+    sh(cluster, "h2", "MUSTER down -p album && MUSTER restore album").success();
+    // An app that is deployed again first gets its data back too.
     let recover = "MUSTER config -p cache --source -o cache && cd cache && MUSTER up \
                    && MUSTER restore -y --detach cache && MUSTER up --force-recreate --timeout 2m";
     sh(cluster, "h2", recover).success();
-    let files = sh(cluster, "h2", "MUSTER exec -p cache -T cache cat /data/x /app.conf").success();
-    assert_eq!(files.trim(), "photo\nconf");
+    for app in ["album", "cache"] {
+        let read = format!("MUSTER exec -p {app} -T cache cat /data/x /app.conf");
+        assert_eq!(sh(cluster, "h2", &read).success(), "photo\nconf");
+    }
 }

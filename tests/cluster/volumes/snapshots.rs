@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use muster::api::Liveness;
+use muster::api::{ClusterBackups, Liveness};
 use muster::model::Phase;
 
 use crate::apps::databases::{self, await_value, members, write};
 use crate::support::{
-    Cluster, HOSTS, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, example, repository_file, wait_for,
+    Cluster, HOSTS, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, assert_paused_together, example, now,
+    repository_file, wait_for,
 };
 use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
 
@@ -46,6 +46,10 @@ fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
     cluster.hosts().iter().for_each(|host| cluster.start_agent(host));
     cluster.load_everywhere(images);
     run(cluster, folder, "MUSTER cluster restore save.age -y --passphrase-file pass");
+    // Two hosts are called h1 now, so a hint cannot use that name.
+    let refused = cluster.shell("h1", folder, "MUSTER restore --dry-run");
+    refused.assert_exit(1, "muster node rm --force");
+    assert!(!refused.stderr.contains("--force h1`"), "{refused:?}");
     let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
     for node in lost {
         cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
@@ -133,7 +137,7 @@ fn scheduled_backups_run_commands_and_replace_old_ones() {
     run(
         &cluster,
         &folder,
-        "MUSTER backup set \"$PWD/nas\" --keep-last 1 --schedule '*/5 * * * * *'",
+        "MUSTER backup set \"$PWD/nas\" --keep-last 1 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 --schedule '*/5 * * * * *'",
     );
     let in_volume = |line: &str| {
         run(&cluster, &folder, &format!("MUSTER exec -T store sh -c 'cd /data; {line}'"))
@@ -145,6 +149,10 @@ fn scheduled_backups_run_commands_and_replace_old_ones() {
     wait_for("a newer one alone", LONG_TIMEOUT, || {
         let now = list();
         now.lines().count() == 1 && !first.contains(&now)
+    });
+    wait_for("a test restore passes without a command", LONG_TIMEOUT, || {
+        let backups: ClusterBackups = cluster.muster("h1", &["backup", "ls", "--json"]).json();
+        backups.apps.iter().any(|app| app.tested.is_some())
     });
     run(&cluster, &folder, "MUSTER backup set \"$PWD/nas\" --no-schedule && MUSTER backup run");
     let complete = list();
@@ -210,8 +218,7 @@ fn backups_and_restores_preserve_data_and_locks() {
     let (held, start) = (locks(), now());
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
     wait_for("the second attempt to remove old backups", LONG_TIMEOUT, || {
-        let (since, until) = (start.to_string(), now().to_string());
-        let events = ["events", "--since", &since, "--until", &until, "--filter", "event=die"];
+        let events = ["events", "--since", &start, "--until", &now(), "--filter", "event=die"];
         cluster.docker("h1", &events).matches("exitCode=11").count() > 1 || locks().is_empty()
     });
     assert_eq!(locks(), held);
@@ -289,6 +296,7 @@ const STUBBORN: &str = "services:
     image: busybox:1
     command: [sh, -c, 'echo started >>/data/log; exec sleep 1000000']
     volumes: ['data:/data']
+    x-backup: { stop: true }
 volumes:
   data:
 ";
@@ -313,27 +321,6 @@ fn service_restarts_after_a_power_cut_during_backup() {
     run(&cluster, &folder, "MUSTER backup run");
 }
 
-/// Returns the seconds since 1970.
-fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs()
-}
-
-/// Returns when the database member on each host was stopped and restarted, in nanoseconds.
-fn stops(cluster: &Cluster, since: u64) -> Vec<(u64, u64)> {
-    let (since, until) = (since.to_string(), (now() + 1).to_string());
-    let events = ["events", "--since", &since, "--until", &until, "--format", "{{.TimeNano}}"];
-    let filters = ["label=muster.service=etcd", "event=die", "event=start"];
-    let filters = filters.iter().flat_map(|filter| ["--filter", filter]);
-    let command: Vec<&str> = events.into_iter().chain(filters).collect();
-    let stops_on = |host: &&str| {
-        let text = cluster.docker(host, &command);
-        let times: Vec<u64> = text.lines().map(|line| line.parse().expect("a time")).collect();
-        let [stopped, started] = times[..] else { panic!("{host}: {text}") };
-        (stopped, started)
-    };
-    HOSTS.iter().map(stops_on).collect()
-}
-
 #[test]
 fn clustered_database_backup_is_consistent_and_restores_on_new_hosts() {
     let cluster = Cluster::form(3);
@@ -355,9 +342,7 @@ fn clustered_database_backup_is_consistent_and_restores_on_new_hosts() {
     for n in 1..=3 {
         assert!(saved.contains(&format!("etcd-data-{n} ")), "{saved}");
     }
-    let stops = stops(&cluster, start);
-    let (last, first) = (stops.iter().map(|one| one.0).max(), stops.iter().map(|one| one.1).min());
-    assert!(last < first, "all members were stopped at one moment: {stops:?}");
+    assert_paused_together(&cluster, &HOSTS, databases::APP, &start);
 
     write(&cluster, &members(&cluster, databases::APP, 3)[&1], "colour", "red");
     let restore = format!("MUSTER restore -y {}", databases::APP);
