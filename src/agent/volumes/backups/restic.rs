@@ -215,8 +215,16 @@ impl<'r> Restic<'r> {
         to: &str,
         option: Option<String>,
     ) -> Result<(), ResticError> {
-        let mut call =
-            Invocation::new(&["restore", &snapshot.id, "--target", RESTORE_PATH, "--sparse"]);
+        // The lock of an interrupted restore would block the cleanup for half an hour. Without a lock, a cleanup
+        // can at worst make this fail.
+        let mut call = Invocation::new(&[
+            "restore",
+            "--no-lock",
+            &snapshot.id,
+            "--target",
+            RESTORE_PATH,
+            "--sparse",
+        ]);
         call.arguments.extend(option);
         call.volume = Some((to.to_owned(), format!("{RESTORE_PATH}{}", snapshot.path)));
         call.activity = Some(format!("restoring volume `{}`", snapshot.volume));
@@ -225,7 +233,7 @@ impl<'r> Restic<'r> {
 
     /// Downloads a snapshot without keeping it, which checks the hashes of its data.
     pub(super) async fn read_through(&self, snapshot: &Snapshot) -> Result<(), ResticError> {
-        let mut call = Invocation::new(&["dump", &snapshot.id, "/"]);
+        let mut call = Invocation::new(&["dump", "--no-lock", &snapshot.id, "/"]);
         (call.discards_output, call.activity) =
             (true, Some(format!("reading volume `{}`", snapshot.volume)));
         self.run(&call).await.map(|_| ())
