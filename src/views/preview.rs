@@ -71,7 +71,7 @@ fn add_companions(revision: &SealedRevision, plan: &mut Plan) {
 /// Returns the replicas whose data a revision moves. Their plan only changes once the move has been committed.
 fn moving(view: &ClusterView<'_>, revision: &SealedRevision, after: &Plan) -> Vec<Change> {
     // An order stays in later revisions after its move was cancelled.
-    let known = view.state.winner(&revision.app).map(|winner| ordered(winner)).unwrap_or_default();
+    let known = view.state.winner(&revision.app).map(ordered).unwrap_or_default();
     let mut orders = ordered(revision);
     orders.retain(|order| !known.contains(order));
     let moved = after.assignments.iter().filter_map(|Assignment { replica, host, .. }| {
@@ -352,13 +352,14 @@ fn sites(old: &Revision, new: &Revision) -> Vec<Change> {
 
 /// Returns the services and volumes whose `x-backup` changes. That replaces no container, but may end their backups.
 fn backups(old: &Revision, new: &Revision) -> Vec<Change> {
-    let services = new.deployments.iter().filter_map(|(name, now)| {
-        (old.deployments.get(name)?.backup != now.backup)
-            .then(|| (name.to_string(), now.backup.volumes.skip))
+    let services = new.deployments.iter().filter(|(name, now)| {
+        old.deployments.get(*name).is_some_and(|before| before.backup != now.backup)
     });
-    let volumes = new.volumes.iter().filter_map(|(key, now)| {
-        (old.volumes.get(key)?.backup != now.backup).then(|| (now.name.clone(), now.backup.skip))
+    let services = services.map(|(name, now)| (name.to_string(), now.backup.volumes.skip));
+    let volumes = new.volumes.iter().filter(|(key, now)| {
+        old.volumes.get(*key).is_some_and(|before| before.backup != now.backup)
     });
+    let volumes = volumes.map(|(_, now)| (now.name.clone(), now.backup.skip));
     let change = |(name, is_off)| {
         let reason = if is_off { "it is no longer backed up" } else { "its `x-backup` changed" };
         change_without_host(Action::Replace, format!("backups of {name}"), reason)

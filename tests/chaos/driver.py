@@ -112,8 +112,11 @@ class Driver:
         n_known = len(self.hosts.confirmations(0))
         with ThreadPoolExecutor(1) as threads:
             first = threads.submit(self.act, state, actions[0], timeout_s)
-            is_stopping = lambda: any(one.stopping for one in self.hosts.confirmations(n_known))
-            is_due = lambda: first.done() or is_stopping() or (actions[0].kind == "backup" and self.hosts.has_paused())
+
+            def is_due() -> bool:
+                is_stopping = any(one.stopping for one in self.hosts.confirmations(n_known))
+                return first.done() or is_stopping or (actions[0].kind == "backup" and self.hosts.has_paused())
+
             wait_until(is_due, COMMAND_MAX_S, interval=0.1)
             second = self.act(state, actions[1], timeout_s)
             return [first.result(), second]

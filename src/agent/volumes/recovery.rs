@@ -28,6 +28,8 @@ use muster_storage::{content, find, rename};
 
 /// Maximum wait for the services to start again.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum wait for another operation on the volume.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Agent {
     /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
@@ -159,7 +161,9 @@ impl Cluster {
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
-        let _guards = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
+        // The step that has set the data aside may still hold its lock.
+        let _original = self.mover.lock(original, LOCK_TIMEOUT).await?;
+        let _aside = self.mover.lock(name, LOCK_TIMEOUT).await?;
         check_disk(storage, original).await?;
         let current = find(storage, original).await?;
         if current.driver != "local" || !current.options.is_empty() {
