@@ -60,7 +60,7 @@ impl Definition {
     ///
     /// # Errors
     ///
-    /// If this host does not have all of it yet, it is from a newer version, or its data's host is gone.
+    /// If the app has not fully replicated to this host, needs a newer version, or has data on a lost host.
     pub fn of(view: &ClusterView<'_>, winner: &SealedRevision) -> Result<Self, String> {
         let state = view.state;
         let plan = view.plans.get(&winner.app).ok_or("the app has no plan yet")?;

@@ -16,7 +16,7 @@ use muster_sync::{Pass, Progress, if_exists, open_beneath, path_of};
 /// Follows the name of a volume in that of its replaced files, so that they never pass for all of its data.
 const ASIDE_SUFFIX: &str = ".files";
 
-/// Moves `path` from the folder `restored` into a volume. Returns the volume with what it replaced, if anything.
+/// Moves `path` from the folder `restored` into a volume. Returns the volume that holds the previous version, if any.
 pub async fn graft(
     storage: &Storage,
     (volume, path): (&str, &str),

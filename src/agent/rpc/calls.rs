@@ -92,7 +92,7 @@ peer_calls! {
         => "go_on" bool;
     /// Replaces the content of volumes on the host.
     INFO "restore_volumes" RestoreVolumes(Box<HostRestore>) => "restored" ();
-    /// Restores one path in a volume on the host. Returns the volume with what it has replaced.
+    /// Restores one path in a volume on the host. Returns the volume that holds the previous version.
     INFO "restore_files" RestoreFiles { order: Box<HostRestore>, path: String } => "files_restored" Option<String>;
     /// Reports a step of a restore, and asks whether all hosts have completed it. Sent to the host that started the
     /// restore.

@@ -22,7 +22,7 @@ pub(super) struct Changes {
     /// `None` after a step was cancelled or has failed.
     state: Option<State>,
     journal: PathBuf,
-    /// Whether the last changes still have to be read from a snapshot.
+    /// Whether the final pass is deferred, because it can read from a snapshot.
     is_captured: bool,
     _cut: CancelGuard,
 }

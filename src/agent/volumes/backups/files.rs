@@ -135,7 +135,7 @@ impl Agent {
         Ok(FilesRestored { volume, host: call.order.host, set_aside })
     }
 
-    /// Restores one path in a volume of this host. Returns the volume with what it has replaced.
+    /// Restores one path in a volume of this host. Returns the volume that holds the previous version.
     pub(crate) async fn restore_path(
         &self,
         cluster: &Cluster,

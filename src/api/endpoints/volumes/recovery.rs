@@ -132,7 +132,7 @@ pub(super) async fn download(cx: RequestContext, body: Body) -> Result<Response,
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment"),
     ];
-    // The length is unknown, so only an error tells the client that the download is incomplete.
+    // Without a `Content-Length`, clients can only detect a truncated download if the stream fails.
     let stop = cx.stop.clone();
     let end = stream::once(async move {
         stop.is_cancelled().then(|| Err(ApiError::cluster("the agent is stopping")))
