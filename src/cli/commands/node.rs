@@ -6,8 +6,10 @@ pub(crate) mod rm;
 mod volumes;
 mod whatif;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::volumes::Moves;
 use super::nodes::{self, NodesArgs};
 use crate::deploy::drain::{self, DrainResult};
 use crate::deploy::submit::show_changes;
@@ -64,6 +66,9 @@ struct DrainArgs {
     /// Also move volumes, with the services that mount them, as `muster volume mv` does
     #[arg(long, conflicts_with = "detach")]
     with_volumes: bool,
+    /// Replace unused copies of these volumes on their new hosts, which are set aside for 7 days
+    #[arg(long, requires = "with_volumes")]
+    replace: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -106,15 +111,25 @@ struct ChangeOutput {
 pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
     match args.command {
         NodeCommand::Ls(args) => nodes::run(args, context).await,
-        NodeCommand::Drain(DrainArgs { with_volumes, change: ChangeArgs { host, how } }) => {
+        NodeCommand::Drain(DrainArgs {
+            with_volumes,
+            replace,
+            change: ChangeArgs { host, how },
+        }) => {
             let availability = Some(Availability::Drain);
             let change = HostChange { host, availability, ..HostChange::default() };
-            apply(change, (&how, with_volumes), "is drained", context).await
+            apply(
+                change,
+                (&how, with_volumes.then_some(Moves { replace, timeout: how.timeout })),
+                "is drained",
+                context,
+            )
+            .await
         }
         NodeCommand::Activate(args) => {
             let availability = Some(Availability::Active);
             let change = HostChange { host: args.host, availability, ..HostChange::default() };
-            apply(change, (&args.how, false), "is active", context).await
+            apply(change, (&args.how, None), "is active", context).await
         }
         NodeCommand::Label(args) => {
             let message = args.labels.iter().map(|(key, value)| match value {
@@ -124,7 +139,7 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
             let message = message.collect::<Vec<_>>().join(" and ");
             let labels = args.labels.into_iter().collect();
             let change = HostChange { host: args.host, availability: None, labels };
-            apply(change, (&args.how, false), &message, context).await
+            apply(change, (&args.how, None), &message, context).await
         }
         NodeCommand::Reboot(args) => reboot::run(args, context).await,
         NodeCommand::Rm(args) => rm::run(args, context).await,
@@ -136,17 +151,19 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
 /// Shows the plan, changes the host, waits, and reports the result.
 async fn apply(
     change: HostChange,
-    (how, with_volumes): (&CommonArgs, bool),
+    (how, moves): (&CommonArgs, Option<Moves>),
     message: &str,
     context: &Context,
 ) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut plan = client.plan_host(&change).await?;
-    let (mut targets, mut early_moves) = Default::default();
-    if with_volumes {
+    let (mut targets, mut early_moves) = (BTreeMap::new(), Vec::new());
+    if let Some(moves) = moves {
         targets = volumes::add_moves(&mut plan);
-        early_moves = volumes::anonymous_moves(&mut plan, how.timeout, &client).await?;
+        early_moves = moves.of_anonymous_volumes(&mut plan, &client).await?;
+        let early = early_moves.iter().map(|args| (&args.volume, &args.host));
+        moves.check_targets(targets.iter().chain(early), &client).await?;
     }
     drain::warn_of_lost_data(&plan, context);
     if how.dry_run {
@@ -171,13 +188,13 @@ async fn apply(
     }
     if how.detach {
         context.printer.say(&drain::status_hint(host));
-        return finish(ChangeOutput { changed, end: None }, with_volumes, context);
+        return finish(ChangeOutput { changed, end: None }, moves.is_some(), context);
     }
-    if with_volumes {
-        volumes::move_all(host, &targets, how.timeout, &client, context).await?;
+    if let Some(moves) = moves {
+        moves.run(host, &targets, &client, context).await?;
     }
     let end = drain::follow(context, &client, &plan, change.availability, how.timeout).await?;
-    finish(ChangeOutput { changed, end: Some(end) }, with_volumes, context)
+    finish(ChangeOutput { changed, end: Some(end) }, moves.is_some(), context)
 }
 
 fn dry_run(plan: &HostPlan, message: &str, context: &Context) -> CliResult {

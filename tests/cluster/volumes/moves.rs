@@ -94,6 +94,12 @@ fn database_move_keeps_all_acknowledged_writes() {
     cluster.muster("h1", &["node", "drain", "--with-volumes", &from]).success();
     assert_eq!(cluster.host_of("db"), to);
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
+
+    cluster.muster("h1", &["node", "activate", &from]).success();
+    let drain = |option| cluster.muster("h1", &["node", "drain", "--with-volumes", option, &to]);
+    drain("--dry-run").assert_exit(1, "has an unused copy of `shop_data`");
+    drain("--replace").success();
+    assert_eq!(cluster.host_of("db"), from);
 }
 
 /// An app whose service has two volumes.
