@@ -1,14 +1,17 @@
 //! Changes a saved revision so that it runs on the hosts that there are now.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
+use crate::definition::{Part, by_key};
 use crate::problem;
 use muster_api::Refusal;
 use muster_logic::placement::schedule::meets_constraint;
 use muster_logic::view::ClusterView;
 use muster_model::{
     Constraint, DataCopies, Held, Hold, HostId, ImagePin, Liveness, Placement, Protection,
-    Revision, is_within, weight,
+    Revision, Snapshot, is_within, weight,
 };
 
 /// Removes what only made sense in the cluster that saved a revision: hosts, rollouts and requests.
@@ -93,11 +96,47 @@ pub fn include_folders<'f>(
     }
 }
 
-/// Chooses the host for the folders of an app: one that has most of their paths already, such as their mount points.
-/// Among equals, each app has its own favourite, so that they spread.
-pub fn folder_host(
+/// Returns a problem for each volume of a global service that has backups from more hosts than can run it now.
+pub fn surplus_parts(
     view: &ClusterView<'_>,
     revision: &Revision,
+    parts: &[(Part, Snapshot)],
+) -> Vec<Refusal> {
+    let per_host = parts.iter().filter(|(part, _)| part.host.is_some()).map(|(part, _)| (part, ()));
+    let surplus = by_key(per_host).into_iter().filter_map(|(key, saved)| {
+        let users = revision.deployments.values().filter(|it| it.volumes().contains(key));
+        let hosts = users.flat_map(|it| suitable(view, &it.placement.constraints));
+        let (n_saved, n_hosts) = (saved.len(), hosts.collect::<BTreeSet<_>>().len());
+        let message = format!(
+            "volume `{key}` has data from {n_saved} hosts, but only {n_hosts} can run its service"
+        );
+        (n_saved > n_hosts)
+            .then(|| problem(message, "add hosts, or leave the rest out with `--force`"))
+    });
+    surplus.collect()
+}
+
+/// Returns the disks that a host lacks, each with a folder that was on it. That folder would be written to the disk
+/// above, and be hidden by a later mount. `found` has the host's paths above the folders.
+pub fn unmounted_disks(
+    parts: &[(Part, Snapshot)],
+    found: Option<&DataCopies>,
+) -> BTreeMap<String, String> {
+    let lacking = parts.iter().filter_map(|(Part { key, disk, .. }, _)| {
+        let (disk, found) = (disk.as_ref()?, found?);
+        let nearest = Path::new(key).ancestors().find_map(|path| found.get(path.to_str()?));
+        // A file server, or a host with an older version, reports no disk.
+        let current = nearest
+            .map_or(Some("/"), |it| if it.missing { Some("/") } else { it.disk.as_deref() })?;
+        (current != disk && is_within(disk, current)).then(|| (disk.clone(), key.clone()))
+    });
+    lacking.collect()
+}
+
+/// Chooses the host for the folders of an app: one that has their disks, and most of their paths. Among equals, each app has its own favourite, so that they spread.
+pub fn folder_host(
+    view: &ClusterView<'_>,
+    (revision, parts): (&Revision, &[(Part, Snapshot)]),
     found: &BTreeMap<HostId, DataCopies>,
 ) -> HostId {
     let with_paths = revision.all_deployments().filter(|(_, deployment)| deployment.has_binds());
@@ -107,7 +146,15 @@ pub fn folder_host(
         let paths = found
             .get(*host)
             .map_or(0, |all| all.keys().filter(|name| name.starts_with('/')).count());
-        (paths, **host == revision.origin.host, weight(revision.app.as_str(), host))
+        let lacking = Reverse(unmounted_disks(parts, found.get(*host)).len());
+        let has_answered = found.contains_key(*host);
+        (
+            has_answered,
+            lacking,
+            paths,
+            **host == revision.origin.host,
+            weight(revision.app.as_str(), host),
+        )
     };
     suitable(view, &constraints).max_by_key(rank).unwrap_or(view.me).clone()
 }
@@ -147,8 +194,10 @@ pub fn on_hold(revision: &Revision) -> Revision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_logic::testing::{Cluster, constraint};
-    use muster_model::testing::{deployment, revision};
+    use crate::testing::nightly;
+    use muster_logic::testing::{Cluster, constraint, mounting};
+    use muster_model::DataCopy;
+    use muster_model::testing::{deployment, revision, volume};
 
     #[test]
     fn only_folders_that_would_be_left_alone_are_included() {
@@ -160,6 +209,38 @@ mod tests {
             settings,
             Protection { standby: None, choices: [("/mnt/photos".to_owned(), true)].into() }
         );
+    }
+
+    fn part(key: &str, host: Option<&str>, disk: Option<&str>) -> (Part, Snapshot) {
+        let (host, disk) = (host.map(str::to_owned), disk.map(str::to_owned));
+        let part =
+            Part { key: key.to_owned(), name: key.to_owned(), host, is_expected: true, disk };
+        (part, nightly(key, 1, 1))
+    }
+
+    #[test]
+    fn folder_needs_a_disk_at_or_below_its_old_mount_point() {
+        let parts = [part("/mnt/tank/shop/data", None, Some("/mnt/tank"))];
+        for (path, disk, is_lacking) in [
+            ("/elsewhere", "/", true),
+            ("/mnt/tank", "/", true),
+            ("/mnt", "/mnt", true),
+            ("/mnt/tank", "/mnt/tank", false),
+            ("/mnt/tank/shop", "/mnt/tank/shop", false),
+        ] {
+            let copy = DataCopy { disk: Some(disk.to_owned()), ..DataCopy::default() };
+            let lacking = unmounted_disks(&parts, Some(&[(path.to_owned(), copy)].into()));
+            assert_eq!(lacking.contains_key("/mnt/tank"), is_lacking, "{path} on {disk}");
+        }
+    }
+
+    #[test]
+    fn volumes_of_a_global_service_need_as_many_hosts_as_before() {
+        let saved = revision(1, &[("store", mounting(&[volume("data")]))]);
+        let parts = ["a", "b", "c"].map(|host| part("data", Some(host), None));
+        let n_problems =
+            |n_hosts| Cluster::new(n_hosts).look(|view| surplus_parts(view, &saved, &parts).len());
+        assert_eq!([2, 3, 4].map(n_problems), [1, 0, 0]);
     }
 
     #[test]

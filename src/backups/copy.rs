@@ -138,6 +138,7 @@ mod tests {
             name: name.to_owned(),
             host: None,
             is_expected: true,
+            disk: None,
         };
         let notes = rename(&mut saved, &"old".into(), &[part("db"), part("/srv/shop/data")])
             .expect("it can be copied");

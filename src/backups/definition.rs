@@ -13,8 +13,8 @@ use muster_logic::volumes::backups::coverage::{describe, unmanaged_paths};
 use muster_logic::volumes::backups::restore::locations;
 use muster_logic::volumes::protection::is_host_path;
 use muster_model::{
-    AppName, AppSource, ContainerSpec, HostId, Liveness, Middleware, ProjectEntry, Revision,
-    SealedRevision, StoredKind, StoredName, Waiting, registry_of_image,
+    AppName, AppSource, ContainerSpec, DataCopies, HostId, Liveness, Middleware, ProjectEntry,
+    Revision, SealedRevision, StoredKind, StoredName, Waiting, is_path_name, registry_of_image,
 };
 use muster_updates::lineage::{failure, history};
 
@@ -53,15 +53,22 @@ pub struct Part {
     pub host: Option<String>,
     /// Whether it existed. Otherwise, it is only restored if it has a backup.
     pub is_expected: bool,
+    /// The mount point of the disk that had a folder, if it is known.
+    #[serde(default)]
+    pub disk: Option<String>,
 }
 
 impl Definition {
-    /// Returns the definition of a running app.
+    /// Returns the definition of a running app. `found` has its folders on each host.
     ///
     /// # Errors
     ///
     /// If the app has not fully replicated to this host, needs a newer version, or has data on a lost host.
-    pub fn of(view: &ClusterView<'_>, winner: &SealedRevision) -> Result<Self, String> {
+    pub fn of(
+        view: &ClusterView<'_>,
+        winner: &SealedRevision,
+        found: &BTreeMap<HostId, DataCopies>,
+    ) -> Result<Self, String> {
         let state = view.state;
         let plan = view.plans.get(&winner.app).ok_or("the app has no plan yet")?;
         // No host would report this data as failed, and a restore needs the last definition that lists all of it.
@@ -78,6 +85,8 @@ impl Definition {
                 excluded.insert(describe(&location.name));
                 continue;
             }
+            let copy = location.host.as_ref().and_then(|host| found.get(host)?.get(&location.name));
+            let disk = copy.filter(|_| is_path_name(&location.name)).and_then(|it| it.disk.clone());
             let host =
                 location.host.filter(|_| location.is_per_host).map(|host| view.host_name(&host));
             parts.push(Part {
@@ -85,6 +94,7 @@ impl Definition {
                 name: location.name,
                 host,
                 is_expected: location.is_expected,
+                disk,
             });
         }
         for (path, gap) in unmanaged_paths(view, winner) {

@@ -7,10 +7,10 @@ use crate::definition::{Definition, encode};
 use crate::settings::{ClusterSettings, Recovery};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::backups::{Group, Source, work};
-use muster_logic::volumes::running;
+use muster_logic::volumes::{folders, running};
 use muster_model::{
-    AppName, BackupSettings, HostBackups, HostId, Liveness, RestoreTest, SETTINGS_SNAPSHOT,
-    TEST_DAYS, WallSeconds, definition_name, weight,
+    AppName, BackupSettings, DataCopies, HostBackups, HostId, Liveness, NotBackedUp, RestoreTest,
+    SETTINGS_SNAPSHOT, SealedRevision, TEST_DAYS, WallSeconds, definition_name, weight,
 };
 
 fn capable<'v>(view: &'v ClusterView<'_>) -> impl Iterator<Item = &'v HostId> {
@@ -20,22 +20,48 @@ fn capable<'v>(view: &'v ClusterView<'_>) -> impl Iterator<Item = &'v HostId> {
         .map(|(id, _)| *id)
 }
 
+fn saves_definitions(view: &ClusterView<'_>) -> bool {
+    capable(view).max_by_key(|host| weight(SETTINGS_SNAPSHOT, host)) == Some(view.me)
+}
+
+/// Returns the running apps among `apps`, or all of them if that is empty.
+fn selected<'v>(
+    view: &'v ClusterView<'_>,
+    apps: &'v BTreeSet<AppName>,
+) -> impl Iterator<Item = &'v SealedRevision> {
+    running(view).filter(|it| !it.is_rehearsal() && (apps.is_empty() || apps.contains(&it.app)))
+}
+
+/// Returns the folders to look for on all hosts before [`definitions`].
+pub fn folders_to_find(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> BTreeSet<String> {
+    let all = selected(view, apps).filter(|_| saves_definitions(view));
+    all.flat_map(|revision| folders::mounted(revision)).cloned().collect()
+}
+
+/// Lists the apps that have nothing to back up, because their restore is not finished.
+pub fn unfinished_restores(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<NotBackedUp> {
+    let all = selected(view, apps).filter_map(|revision| {
+        let reason = format!("it is waiting for `muster {}`", revision.unfinished_restore()?);
+        Some(NotBackedUp { app: revision.app.clone(), data: "all data".to_owned(), reason })
+    });
+    all.collect()
+}
+
 /// Returns the definitions and settings that this host has to save for some apps, or for all if `apps` is empty, each
 /// with its JSON.
 pub fn definitions(
     view: &ClusterView<'_>,
     backups: &BackupSettings,
     apps: &BTreeSet<AppName>,
+    found: &BTreeMap<HostId, DataCopies>,
 ) -> Vec<(Source, Result<String, String>)> {
-    if capable(view).max_by_key(|host| weight(SETTINGS_SNAPSHOT, host)) != Some(view.me) {
+    if !saves_definitions(view) {
         return Vec::new();
     }
-    let real = || running(view).filter(|revision| !revision.is_rehearsal());
-    let complete = real().filter(|revision| revision.unfinished_restore().is_none());
-    let asked = complete.filter(|revision| apps.is_empty() || apps.contains(&revision.app));
-    let all = asked.map(|revision| {
+    let complete = selected(view, apps).filter(|it| it.unfinished_restore().is_none());
+    let all = complete.map(|revision| {
         let (name, apps) = (definition_name(&revision.app), [revision.app.clone()].into());
-        let json = Definition::of(view, revision).and_then(|definition| encode(&definition));
+        let json = Definition::of(view, revision, found).and_then(|definition| encode(&definition));
         (Source { name, apps, ..Source::default() }, json)
     });
     let mut all: Vec<_> = all.collect();
@@ -43,7 +69,8 @@ pub fn definitions(
     if !all.is_empty() {
         let pending = Recovery::read(view.state).into_iter().flat_map(|recovery| recovery.pending);
         let pending = pending.filter(|app| view.state.winner(app).is_none());
-        let apps = real().map(|revision| revision.app.clone()).chain(pending).collect();
+        let apps =
+            selected(view, &BTreeSet::new()).map(|it| it.app.clone()).chain(pending).collect();
         let json =
             ClusterSettings::of(view.state, backups, apps).and_then(|settings| encode(&settings));
         all.push((Source { name: SETTINGS_SNAPSHOT.to_owned(), ..Source::default() }, json));

@@ -37,6 +37,8 @@ pub struct AppRecovery {
     pub parts: Vec<(Part, Snapshot)>,
     /// The images that no host has, and the snapshot with them.
     pub images: Option<(BTreeSet<String>, Snapshot)>,
+    /// Whether the user has accepted its problems.
+    pub is_forced: bool,
 }
 
 /// Returns the command that repeats a request, without the name of the program.
@@ -117,14 +119,22 @@ impl AppRecovery {
         report.saved = catalog.definition(&saved.app).map(|snapshot| snapshot.at.0);
         adapt::detach(&mut revision);
         let (notes, problems) = adapt::relax_constraints(view, &mut revision);
-        report.problems = problems;
         report.notes = notes;
         report
             .notes
             .extend(excluded.iter().map(|data| format!("{data} is not part of its backups")));
-        report.problems.extend(uncovered.iter().map(|path| lacking(path)));
-        let mut recovery =
-            Self { report, revision, source, objects, folders, parts: Vec::new(), images: None };
+        let (is_forced, images) = (request.force, None);
+        let mut recovery = Self {
+            report,
+            revision,
+            source,
+            objects,
+            folders,
+            parts: Vec::new(),
+            images,
+            is_forced,
+        };
+        recovery.add_problems(problems.into_iter().chain(uncovered.iter().map(|it| lacking(it))));
         if let Some(name) = &request.name {
             let notes = copy::rename(&mut recovery.revision, name, &parts);
             let hint = "restore it in another cluster, or single files with `--volume`";
@@ -134,12 +144,17 @@ impl AppRecovery {
         }
         recovery.choose_data(view, catalog, request, parts);
         recovery.choose_images(view, catalog, &saved);
-        if request.force {
-            let accepted = std::mem::take(&mut recovery.report.problems).into_iter();
-            recovery.report.notes.extend(accepted.map(|problem| problem.message));
-        }
+        recovery.add_problems(adapt::surplus_parts(view, &recovery.revision, &recovery.parts));
         recovery.check_objects(view, settings)?;
         Ok(recovery)
+    }
+
+    /// With `--force`, they become notes.
+    fn add_problems(&mut self, problems: impl IntoIterator<Item = Refusal>) {
+        match self.is_forced {
+            true => self.report.notes.extend(problems.into_iter().map(|it| it.message)),
+            false => self.report.problems.extend(problems),
+        }
     }
 
     /// Returns the volumes and paths to look for on all hosts before [`AppRecovery::locate`].
@@ -159,17 +174,25 @@ impl AppRecovery {
 
     /// Chooses the host for its folders, and finds the data that would be replaced.
     pub fn locate(&mut self, view: &ClusterView<'_>, found: &BTreeMap<HostId, DataCopies>) {
-        self.revision.origin.host = adapt::folder_host(view, &self.revision, found);
+        let host = adapt::folder_host(view, (&self.revision, &self.parts), found);
+        let (name, disks) =
+            (view.host_name(&host), adapt::unmounted_disks(&self.parts, found.get(&host)));
+        self.add_problems(disks.into_iter().map(|(disk, folder)| {
+            problem(
+                format!(
+                    "`{folder}` was on the disk `{disk}`, which is not mounted on host `{name}`"
+                ),
+                "mount a disk there, or restore without one with `--force`",
+            )
+        }));
+        self.revision.origin.host = host;
         for volume in &mut self.report.volumes {
             volume.replaces = found
                 .values()
                 .any(|all| all.get(&volume.volume).is_some_and(|it| !it.empty && !it.missing));
         }
         if !self.folders.is_empty() {
-            let host = view.host_name(&self.revision.origin.host);
-            self.report.notes.push(format!(
-                "its folders go to host `{host}`, at their old paths; mount their disks first"
-            ));
+            self.report.notes.push(format!("its folders go to host `{name}`, at their old paths"));
         }
     }
 
@@ -198,7 +221,7 @@ impl AppRecovery {
                     ));
                 }
                 Some(snapshot) => chosen.push((part, name, snapshot, earlier)),
-                None => self.report.problems.extend(part.is_expected.then(|| lacking(&part.name))),
+                None => self.add_problems(part.is_expected.then(|| lacking(&part.name))),
             }
         }
         let mut doubts =
@@ -210,7 +233,7 @@ impl AppRecovery {
             self.parts.push((part.clone(), snapshot.clone()));
         }
         if request.at.is_none() {
-            self.report.problems.extend(doubts.problems());
+            self.add_problems(doubts.problems());
         }
     }
 

@@ -8,8 +8,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::inspect::inspect_volume;
-use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_points, read_only_disks, share};
-use muster_model::is_within;
+use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_above, mount_points, read_only_disks, share};
 use muster_sync::{Likeness, Mark, if_exists};
 
 /// A folder or file as it was last seen.
@@ -173,8 +172,7 @@ fn resolve(path: &Path, mounts: &str) -> io::Result<Option<String>> {
 
 /// Returns the mount point above a path without links, and the creation time of its root.
 fn disk_of(real: &str, mounts: &str) -> io::Result<(String, Option<(i64, u32)>)> {
-    let above = mount_points(mounts).filter(|at| is_within(real, at));
-    let disk = above.max_by_key(String::len).unwrap_or_else(|| "/".to_owned());
+    let disk = mount_above(real, mounts);
     let formatted = Mark::read(disk.as_ref())?.created;
     Ok((disk, formatted))
 }

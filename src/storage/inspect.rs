@@ -11,7 +11,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use muster_sync::{open_beneath, path_of};
 use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat};
 
-use crate::mounts::share;
+use crate::mounts::{disk_at, share};
 use muster_model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
 
 /// Maximum number of folder entries to read. A folder with more contains data rather than configuration, and is not
@@ -42,7 +42,8 @@ pub fn inspect_path(path: &str, mounts: &str, until: Instant) -> io::Result<Opti
     if is_os_path(&path) || is_special(found.file_type()) {
         return Ok(Some(DataCopy { system: true, ..DataCopy::default() }));
     }
-    Walk::new(until).inspect(Path::new(&path), &found).map(Some)
+    let copy = Walk::new(until).inspect(Path::new(&path), &found)?;
+    Ok(Some(DataCopy { disk: Some(disk_at(Path::new(&path), mounts)?), ..copy }))
 }
 
 /// Inspects the folder of a volume. Returns `None` if there is no such folder.
@@ -110,6 +111,7 @@ impl Walk {
             changed: changed.map(|at| WallSeconds(at.as_secs())),
             shared: false,
             missing: false,
+            disk: None,
         })
     }
 

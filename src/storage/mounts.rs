@@ -4,6 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use muster_model::is_within;
 use muster_sync::if_exists;
 
 /// File systems that other hosts can also mount.
@@ -33,6 +34,18 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     let real = if_exists(path.canonicalize())?.filter(|_| !path.is_symlink());
     let Some(real) = real else { return Ok(false) };
     Ok(mount_points(&fs::read_to_string(MOUNT_TABLE)?).any(|at| real == Path::new(&at)))
+}
+
+/// Returns the mount point above a path without links.
+pub(crate) fn mount_above(real: &str, mounts: &str) -> String {
+    let above = mount_points(mounts).filter(|at| is_within(real, at));
+    above.max_by_key(String::len).unwrap_or_else(|| "/".to_owned())
+}
+
+/// Returns the mount point of the file system that has a path, or would have it. Blocks.
+pub(crate) fn disk_at(path: &Path, mounts: &str) -> io::Result<String> {
+    let mut existing = path.ancestors().filter_map(|it| if_exists(it.canonicalize()).transpose());
+    Ok(mount_above(&existing.next().transpose()?.unwrap_or_default().to_string_lossy(), mounts))
 }
 
 /// Returns the location of a path on a file server, if it is on one. It is the same for every host that mounts it.

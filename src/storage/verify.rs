@@ -9,7 +9,7 @@ use crate::disk::{blocking, lock};
 use crate::folders::Folders;
 use crate::identity::{Absence, Identity, has_files};
 use crate::known_data::{Entry, KnownData};
-use crate::mounts::{MOUNT_TABLE, read_only_disks};
+use crate::mounts::{MOUNT_TABLE, disk_at, read_only_disks};
 use crate::storage::{Storage, StorageError};
 use muster_docker::{EngineError, Labelled};
 use muster_logic::volumes::missing::{Need, Users, describe};
@@ -139,12 +139,16 @@ impl Storage {
         self.record(path, false, Users::new()).await
     }
 
-    /// Marks the path of a folder that has left this host. A mount point stays, and its disk is remembered, so that the
-    /// folder never returns to the unmounted path.
+    /// Marks the path of a folder that has left this host. Its disk is remembered, so that the folder never returns to
+    /// the unmounted path.
     pub async fn mark_moved(&self, path: &str, host: String) -> Result<(), StorageError> {
-        self.on_folder(path, move |folders, path| folders.mark_moved(path, &host)).await?;
-        if self.known.get(path).is_none() && self.on_folder(path, Folders::is_mount_point).await? {
-            self.note_disk(path).await?;
+        let mark = move |folders: &Folders, path: &str| {
+            folders.mark_moved(path, &host)?;
+            disk_at(folders.location(path)?.as_ref(), &std::fs::read_to_string(MOUNT_TABLE)?)
+        };
+        let disk = self.on_folder(path, mark).await?;
+        if disk != "/" && self.known.get(&disk).is_none() {
+            self.note_disk(&disk).await?;
         }
         Ok(())
     }

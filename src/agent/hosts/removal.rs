@@ -18,7 +18,7 @@ use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::uses::{current_on, needs_up_without};
 use muster_logic::volumes::{aside, last_run};
-use muster_model::{HostId, Intent, Plan, is_path_name};
+use muster_model::{AppName, HostId, Intent, Plan, is_path_name};
 use muster_views::hosts::unknown_host_hint;
 use muster_views::preview;
 
@@ -77,6 +77,8 @@ struct LostVolume {
     aside: Option<String>,
     /// Whether its services wait for `muster up`.
     needs_up: bool,
+    /// Its app, if it has a backup.
+    backup_of: Option<AppName>,
 }
 
 impl LostVolume {
@@ -98,18 +100,27 @@ impl LostVolume {
             self.aside.as_ref().filter(|_| self.copy_on.is_none() && self.standby_on.is_none());
         let aside =
             aside.map(|name| format!("; `muster volume promote {name}` then puts older data back"));
+        let backup = self.backup_of.as_ref().map(|app| format!("; {}", restore_hint(app)));
         Change {
             action: muster_api::Action::Remove,
             subject: format!("{kind} {}", self.name),
             host: host.to_owned(),
             reason: format!(
-                "its data stays on that host's disk; {when}the new replica {data}{}{}",
+                "its data stays on that host's disk; {when}the new replica {data}{}{}{}",
                 standby.unwrap_or_default(),
-                aside.unwrap_or_default()
+                aside.unwrap_or_default(),
+                backup.unwrap_or_default()
             ),
             reload: false,
         }
     }
+}
+
+fn restore_hint(app: &AppName) -> String {
+    format!(
+        "to continue from its backup, run `muster down -p {app}` before the removal, and \
+         `muster restore {app}` after it"
+    )
 }
 
 /// Returns the effects of removing a host, and the volumes that apps use there.
@@ -130,6 +141,11 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
     }
     // The plan of an app that is down does not follow its data.
     volumes.retain(|volume| moved_to(&view, &volume.name, &id).is_none());
+    let backups = core.state().backups().find(|(host, _)| **host == id).map(|(_, it)| &it.volumes);
+    for volume in &mut volumes {
+        let backup = backups.and_then(|all| all.get(&volume.name)).filter(|it| it.last.is_some());
+        volume.backup_of = backup.and_then(|it| it.apps.first().cloned());
+    }
     // If several apps mount a volume, report one that starts without waiting for `up`.
     volumes.sort_by(|a, b| (&a.name, a.needs_up).cmp(&(&b.name, b.needs_up)));
     volumes.dedup_by(|a, b| a.name == b.name);
@@ -171,6 +187,7 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
             standby_on,
             aside,
             needs_up,
+            backup_of: None,
         }
     });
     volumes.collect()
@@ -236,9 +253,14 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());
     match volume {
         None => Ok(()),
-        Some(LostVolume { name: volume, copy_on: None, .. }) => {
-            Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`"))
-                .hint("bring the host back to save the data, or use `--force` to start without it"))
+        Some(LostVolume { name: volume, copy_on: None, backup_of, .. }) => {
+            let backup = backup_of.as_ref().map(|app| format!("; {}", restore_hint(app)));
+            Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`")).hint(
+                format!(
+                    "bring the host back to save the data, or use `--force` to start without it{}",
+                    backup.unwrap_or_default()
+                ),
+            ))
         }
         Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
             let message = format!(
@@ -312,6 +334,7 @@ mod tests {
                 standby_on: None,
                 aside: None,
                 needs_up: false,
+                backup_of: None,
             }]
         };
         assert_eq!(found(&cluster), lost(None));
@@ -324,7 +347,14 @@ mod tests {
     fn older_copy_is_only_suggested_without_a_standby_copy() {
         for (standby_on, is_suggested) in [(None, true), (Some("h1".to_owned()), false)] {
             let (name, aside) = ("data".to_owned(), Some("data.old-20260621-143000".to_owned()));
-            let lost = LostVolume { name, copy_on: None, standby_on, aside, needs_up: false };
+            let lost = LostVolume {
+                name,
+                copy_on: None,
+                standby_on,
+                aside,
+                needs_up: false,
+                backup_of: None,
+            };
             assert_eq!(lost.change("h2").reason.contains("promote data.old-"), is_suggested);
         }
     }

@@ -5,7 +5,7 @@
 //! - Backups: `task` follows the schedule, `save` does this host's part with `hooks`, `capture` and `changes`, and
 //!   `verify` tests the results.
 //! - Restores: `restore` fetches volumes and `swap` puts them in place, `files` does so for single files, and `recovery`
-//!   and `revive` for whole apps.
+//!   and `restore_app` for whole apps.
 
 mod barriers;
 mod capture;
@@ -17,7 +17,7 @@ mod images;
 mod recovery;
 mod restic;
 mod restore;
-mod revive;
+mod restore_app;
 mod save;
 mod settings;
 pub(super) mod staging;
@@ -67,11 +67,10 @@ impl VolumeBackups for Agent {
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
-        let list = move |cluster: Arc<Cluster>| async move {
-            Restic::new(&agent, &cluster).await?.snapshots().await.map_err(ApiError::from)
-        };
-        run_detached(&cluster, list).await
+        self.detached(|agent, cluster| async move {
+            Ok(Restic::new(&agent, &cluster).await?.snapshots().await?)
+        })
+        .await
     }
 
     async fn set_backups(
@@ -79,15 +78,14 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
-        let set = move |cluster: Arc<Cluster>| async move {
-            agent.store_backup_settings(&cluster, request).await
-        };
-        let result = run_detached(&cluster, set).await;
-        let what = "backup set".to_owned();
-        let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
-        self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
-        result
+        let by = principal.by();
+        self.detached(|agent, cluster| async move {
+            let result = agent.store_backup_settings(&cluster, request).await;
+            let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
+            agent.audit_change(&by, AuditChange::to("backup set".to_owned(), new), &result).await;
+            result
+        })
+        .await
     }
 
     async fn unset_backups(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
@@ -98,20 +96,16 @@ impl VolumeBackups for Agent {
     }
 
     async fn back_up(&self, principal: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
         let names: Vec<&str> = request.apps.iter().map(|app| app.as_str()).collect();
         let what = format!("backup run {}", names.join(" ")).trim_end().to_owned();
-        let run =
-            move |cluster: Arc<Cluster>| async move { agent.back_up_all(&cluster, request).await };
-        let result = run_detached(&cluster, run).await;
-        self.audited(principal, what, result).await
+        self.detached_and_audited(principal, what, |agent, cluster| async move {
+            agent.back_up_all(&cluster, request).await
+        })
+        .await
     }
 
     async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
-        let check =
-            move |cluster: Arc<Cluster>| async move { agent.verify_backups(&cluster).await };
-        run_detached(&cluster, check).await
+        self.detached(|agent, cluster| async move { agent.verify_backups(&cluster).await }).await
     }
 
     async fn restore_volumes(
@@ -135,22 +129,22 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: RestoreApps,
     ) -> Result<AppsRestored, ApiError> {
-        let (agent, cluster, by) = (self.clone(), self.cluster()?, principal.clone());
         let (what, dry_run) = (muster_backups::recovery::command(&request), request.dry_run);
-        let restore = move |cluster: Arc<Cluster>| async move {
-            agent.recover_apps(&cluster, &by, request).await
-        };
-        let result = run_detached(&cluster, restore).await;
-        if !dry_run {
+        let principal = principal.clone();
+        self.detached(|agent, cluster| async move {
+            let result = agent.recover_apps(&cluster, &principal, request).await;
             let outcome = result.as_ref().map_err(ApiError::clone).and_then(|restored| {
                 let failed = restored.apps.iter().find(|app| app.state == RestoreState::Failed);
                 failed.map_or(Ok(()), |it| {
                     Err(ApiError::cluster(format!("app `{}` was not restored", it.app)))
                 })
             });
-            self.audit_change(&principal.by(), AuditChange::of(what), &outcome).await;
-        }
-        result
+            if !dry_run {
+                agent.audit_change(&principal.by(), AuditChange::of(what), &outcome).await;
+            }
+            result
+        })
+        .await
     }
 
     async fn restore_files(
@@ -158,12 +152,11 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: RestoreFiles,
     ) -> Result<FilesRestored, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
         let what = format!("restore {} {}", request.app, describe(&request.at)?);
-        let restore = move |cluster: Arc<Cluster>| async move {
+        self.detached_and_audited(principal, what, |agent, cluster| async move {
             agent.restore_in_place(&cluster, request).await
-        };
-        self.audited(principal, what, run_detached(&cluster, restore).await).await
+        })
+        .await
     }
 
     async fn browse_backup(
@@ -171,11 +164,11 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: BackupPath,
     ) -> Result<VolumeContent, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
         let what = format!("backup browse {}", describe(&request)?);
-        let list =
-            move |cluster: Arc<Cluster>| async move { agent.list_backup(&cluster, &request).await };
-        self.audited(principal, what, run_detached(&cluster, list).await).await
+        self.detached_and_audited(principal, what, |agent, cluster| async move {
+            agent.list_backup(&cluster, &request).await
+        })
+        .await
     }
 
     async fn download_backup(
@@ -183,14 +176,11 @@ impl VolumeBackups for Agent {
         principal: &Principal,
         request: BackupPath,
     ) -> Result<BackupDownload, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
         let what = format!("backup download {}", describe(&request)?);
-        let start = move |cluster: Arc<Cluster>| async move {
+        self.detached_and_audited(principal, what, |agent, cluster| async move {
             agent.start_download(&cluster, &request).await
-        };
-        let result = run_detached(&cluster, start).await;
-        let outcome = result.as_ref().map(|_| ()).map_err(ApiError::clone);
-        self.audited(principal, what, outcome).await.and(result)
+        })
+        .await
     }
 
     async fn test_backups(
@@ -198,10 +188,7 @@ impl VolumeBackups for Agent {
         _: &Principal,
         request: BackUp,
     ) -> Result<BackupsTested, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
-        let test =
-            move |cluster: Arc<Cluster>| async move { agent.test_all(&cluster, request).await };
-        run_detached(&cluster, test).await
+        self.detached(|agent, cluster| async move { agent.test_all(&cluster, request).await }).await
     }
 
     async fn schedule_backup_tests(
@@ -230,7 +217,8 @@ where
     F: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
     let (reply, answer) = oneshot::channel();
-    let work = work(Arc::clone(cluster)).in_current_span();
+    // These futures are large enough to overflow the stack of a debug build.
+    let work = Box::pin(work(Arc::clone(cluster))).in_current_span();
     cluster.supervisor.spawn_until_stop("backup", async move {
         // The client may have disconnected.
         let _ = reply.send(work.await);
@@ -239,22 +227,56 @@ where
 }
 
 impl Agent {
+    /// Like [`run_detached`], for work that needs the agent.
+    async fn detached<T, F>(
+        &self,
+        work: impl FnOnce(Self, Arc<Cluster>) -> F,
+    ) -> Result<T, ApiError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, ApiError>> + Send + 'static,
+    {
+        run_detached(&self.cluster()?, |cluster| work(self.clone(), cluster)).await
+    }
+
+    /// Also writes the audit entry in that task.
+    async fn detached_and_audited<T, F>(
+        &self,
+        principal: &Principal,
+        what: String,
+        work: impl FnOnce(Self, Arc<Cluster>) -> F,
+    ) -> Result<T, ApiError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, ApiError>> + Send + 'static,
+    {
+        let by = principal.by();
+        self.detached(|agent, cluster| {
+            let work = Box::pin(work(agent.clone(), cluster));
+            async move {
+                let result = work.await;
+                let outcome = result.as_ref().map(|_| ()).map_err(ApiError::clone);
+                agent.audit_change(&by, AuditChange::of(what), &outcome).await;
+                result
+            }
+        })
+        .await
+    }
+
     async fn audited_restore(
         &self,
         principal: &Principal,
         request: RestoreVolumes,
         force: bool,
     ) -> Result<VolumesRestored, ApiError> {
-        let (agent, cluster) = (self.clone(), self.cluster()?);
         let (what, dry_run) = (format!("restore {}", request.app), request.dry_run);
-        let restore = move |cluster: Arc<Cluster>| async move {
+        let restore = move |agent: Self, cluster: Arc<Cluster>| async move {
             agent.restore_all(&cluster, request, force).await
         };
-        let result = run_detached(&cluster, restore).await;
-        if !dry_run {
-            self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
+        match dry_run {
+            true => self.detached(restore).await,
+            false => self.detached_and_audited(principal, what, restore).await,
         }
-        result
     }
 
     /// Backs up volumes on all hosts.
@@ -275,7 +297,7 @@ impl Agent {
             request: request.clone(),
             run: Some(cluster.core.now().wall),
         });
-        let local = self.back_up_local(cluster, &call.0, false);
+        let local = Box::pin(self.back_up_local(cluster, &call.0, false));
         let (all, silent) = self.call_all(cluster, local, &call, COPY_TIMEOUT).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {

@@ -194,7 +194,9 @@ pub fn remedy(name: &str) -> String {
         true => name.to_owned(),
         false => format!("'{}'", name.replace('\'', r"'\''")),
     };
-    format!("bring it back, or continue with what is there now: `muster volume forget {word}`")
+    format!(
+        "bring it back, restore its backup, or continue with what is there now: `muster volume forget {word}`"
+    )
 }
 
 #[cfg(test)]

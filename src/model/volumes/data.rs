@@ -31,4 +31,7 @@ pub struct DataCopy {
     /// Whether the host owns it, and cannot find it on its disks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
+    /// The mount point of the local file system that has a path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
 }

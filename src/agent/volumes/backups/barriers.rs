@@ -34,7 +34,7 @@ const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(15);
 ///
 /// Replicas with volumes of their own must all take part. The hosts of an app only try to, since a backup from another
 /// moment is better than none.
-pub(super) struct Meeting<'m> {
+pub(super) struct Barrier<'m> {
     agent: &'m Agent,
     cluster: &'m Cluster,
     /// What the hosts report steps for. Without hosts, it is a service, and they are those of its replicas.
@@ -45,7 +45,7 @@ pub(super) struct Meeting<'m> {
 
 type Subject = (AppName, ServiceName, Option<BTreeSet<HostId>>);
 
-impl<'m> Meeting<'m> {
+impl<'m> Barrier<'m> {
     /// `spread` has the apps that are captured on several hosts in the backup `run`.
     pub(super) fn new(
         (agent, cluster): (&'m Agent, &'m Cluster),

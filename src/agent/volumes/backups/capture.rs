@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use muster_sync::Pass;
 
-use super::barriers::Meeting;
+use super::barriers::Barrier;
 use super::changes::Changes;
 use super::staging::{copy_all, copy_while_in_use, space_shortage};
 use crate::cluster::Cluster;
@@ -38,7 +38,7 @@ impl Cluster {
     pub(super) async fn capture(
         &self,
         sources: &[&Source],
-        meeting: &Meeting<'_>,
+        barrier: &Barrier<'_>,
     ) -> Result<(WallSeconds, Vec<TempVolume>), String> {
         let (mut pairs, mut copies) = (Vec::new(), Vec::new());
         for source in sources {
@@ -57,7 +57,7 @@ impl Cluster {
             sources.iter().map(|source| format!("`{}`", source.name)).collect();
         self.report_backup_progress(Some(format!("copying {}", names.join(", ")))).await;
         copy_while_in_use(&folders(&pairs)).await?;
-        let at = self.copy_last_changes(&pairs, meeting).await?;
+        let at = self.copy_last_changes(&pairs, barrier).await?;
         for source in sources {
             self.storage.verify(&source.name).await?;
         }
@@ -67,34 +67,34 @@ impl Cluster {
     async fn copy_last_changes(
         &self,
         pairs: &[Pair<'_>],
-        meeting: &Meeting<'_>,
+        barrier: &Barrier<'_>,
     ) -> Result<WallSeconds, String> {
         let (paused, stopped): (Vec<_>, Vec<_>) =
             pairs.iter().cloned().partition(|(source, _)| source.pauses);
         for _ in (0..PAUSE_ATTEMPTS).filter(|_| !paused.is_empty()) {
             let journal = TempVolume::create(&self.storage, JOURNAL_VOLUME).await?;
-            let result = self.copy_in_pause((&paused, &stopped), &journal, meeting).await;
+            let result = self.copy_in_pause((&paused, &stopped), &journal, barrier).await;
             journal.remove(&self.storage).await;
             match result {
                 Ok(at) => return Ok(at),
-                Err(reason) if meeting.is_strict() => return Err(reason),
+                Err(reason) if barrier.is_strict() => return Err(reason),
                 Err(reason) => tracing::warn!(reason, "cannot copy volumes during a pause"),
             }
-            meeting.leave(false).await;
+            barrier.leave(false).await;
         }
-        meeting.reach(Step::Ready).await?;
+        barrier.reach(Step::Ready).await?;
         let moment = async {
-            meeting.reach_moment().await?;
+            barrier.reach_moment().await?;
             Ok(self.core.now().wall)
         };
-        self.while_stopped(pairs, meeting, moment).await
+        self.while_stopped(pairs, barrier, moment).await
     }
 
     async fn copy_in_pause(
         &self,
         (paused, stopped): (&[Pair<'_>], &[Pair<'_>]),
         journal: &TempVolume,
-        meeting: &Meeting<'_>,
+        barrier: &Barrier<'_>,
     ) -> Result<WallSeconds, String> {
         let names: BTreeSet<String> =
             paused.iter().map(|(source, _)| source.name.clone()).collect();
@@ -103,19 +103,19 @@ impl Cluster {
         }
         let mut changes = Changes::watch(&folders(paused), &journal.folder).await?;
         changes.catch_up().await?;
-        meeting.reach(Step::Ready).await?;
+        barrier.reach(Step::Ready).await?;
         let moment = async {
             // Hosts that arrive late must not lengthen the pause of the others.
             changes.catch_up().await?;
-            meeting.await_pause().await?;
+            barrier.await_pause().await?;
             let capture = async {
-                meeting.reach_moment().await?;
+                barrier.reach_moment().await?;
                 let now = self.core.now().wall;
                 changes.capture().await.map(|()| now)
             };
             self.while_paused_now(names, capture).await
         };
-        let at = self.while_stopped(stopped, meeting, moment).await?;
+        let at = self.while_stopped(stopped, barrier, moment).await?;
         changes.apply().await.map(|()| at)
     }
 
@@ -123,7 +123,7 @@ impl Cluster {
     async fn while_stopped(
         &self,
         pairs: &[Pair<'_>],
-        meeting: &Meeting<'_>,
+        barrier: &Barrier<'_>,
         moment: impl Future<Output = Result<WallSeconds, String>>,
     ) -> Result<WallSeconds, String> {
         if pairs.is_empty() {
@@ -137,7 +137,7 @@ impl Cluster {
                 let wait = await_others(storage, &source.name, &source.readers, STOP_TIMEOUT);
                 wait.await.map_err(|reason| format!("{reason}, so it cannot be copied"))?;
             }
-            meeting.await_pause().await?;
+            barrier.await_pause().await?;
             let at = moment.await?;
             copy_all(&folders(pairs), Pass::Last).await?;
             let _blocked = self.mover.starts.block().await;

@@ -1,5 +1,5 @@
 //! Restores the apps and settings of a cluster from its backups. [`muster_backups::recovery`] plans each app, and
-//! `revive` brings it back. What has been done shows in the cluster's state, so a second run continues the first.
+//! `restore_app` restores it. What has been done shows in the cluster's state, so a second run continues the first.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ impl Agent {
                 };
                 let plan = cluster.core.on_snapshot(plan).await?.map_err(crate::errors::refused)?;
                 let command = (!request.dry_run).then(|| command(&request));
-                Ok(self.revive(cluster, principal, &restic, plan, command).await)
+                Ok(self.restore_app(cluster, principal, &restic, plan, command).await)
             };
             result
                 .apps

@@ -1,4 +1,4 @@
-//! Brings one app back: its images, then a revision that only places it, then its data, and last the revision that runs.
+//! Restores one app: its images, then a revision that only places it, then its data, and last the revision that runs.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use muster_backups::adapt::{include_folders, on_hold, repin};
 use muster_backups::recovery::AppRecovery;
 use muster_backups::targets::{Target, targets};
 use muster_logic::core::Core;
+use muster_logic::state::State;
 use muster_logic::volumes::protection;
 use muster_model::{AWAITS_RESTORE_SUFFIX, RevisionId, StoredKind, registry_of_image};
 
@@ -22,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Agent {
     /// Carries out a plan unless it has problems. Without the `command` that asks for it, only checks it.
-    pub(super) async fn revive(
+    pub(super) async fn restore_app(
         &self,
         cluster: &Cluster,
         principal: &Principal,
@@ -34,7 +35,9 @@ impl Agent {
             plan.report.problems.push(problem(error));
         }
         let result = match command.filter(|_| plan.report.problems.is_empty()) {
-            Some(command) => self.bring_back(cluster, principal, restic, &mut plan, &command).await,
+            Some(command) => {
+                self.run_restore(cluster, principal, restic, &mut plan, &command).await
+            }
             None => self.check_plan(cluster, &mut plan).await,
         };
         let mut report = plan.report;
@@ -57,14 +60,20 @@ impl Agent {
 
     /// Makes sure that the folders of an app are managed, as they were in the cluster that saved them.
     async fn manage_folders(&self, cluster: &Cluster, plan: &AppRecovery) -> Result<(), ApiError> {
-        let before = cluster.core.query(|core| protection::settings(core.state())).await?;
-        let mut settings = before.clone();
-        include_folders(&mut settings, &plan.revision, plan.folders.iter());
-        if settings != before {
-            self.write_stored(cluster, protection::stored_name(), Some(&settings), |_| true)
-                .await?;
+        loop {
+            let before = cluster.core.query(|core| protection::settings(core.state())).await?;
+            let mut settings = before.clone();
+            include_folders(&mut settings, &plan.revision, plan.folders.iter());
+            if settings == before {
+                return Ok(());
+            }
+            let is_current = move |state: &State| protection::settings(state) == before;
+            let stored =
+                self.write_stored(cluster, protection::stored_name(), Some(&settings), is_current);
+            if stored.await?.changed {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// Adds the ports that are taken and the images that are nowhere to be had.
@@ -82,7 +91,7 @@ impl Agent {
         Ok(())
     }
 
-    async fn bring_back(
+    async fn run_restore(
         &self,
         cluster: &Cluster,
         principal: &Principal,
@@ -152,10 +161,13 @@ impl Agent {
         for RestoredVolume { volume, snapshot, .. } in
             plan.report.volumes.extract_if(.., |it| it.host.is_empty())
         {
-            let host = snapshot.host;
-            plan.report.notes.push(format!(
-                "`{volume}` of `{host}` is not restored, because there are fewer hosts"
-            ));
+            let message = format!("no host is left for `{volume}` of `{}`", snapshot.host);
+            if !plan.is_forced {
+                return Err(
+                    ApiError::user(message).hint("add a host, or leave it out with `--force`")
+                );
+            }
+            plan.report.notes.push(format!("{message}, so it is not restored"));
         }
         self.restore_on_hosts(cluster, orders, &mut plan.report.volumes).await;
         let failed =

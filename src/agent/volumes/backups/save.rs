@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::barriers::Meeting;
+use super::barriers::Barrier;
 use super::restic::{Restic, SavedSnapshot};
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls::HostBackup;
 use muster_api::{ApiError, HostBackedUp, SavedVolume};
-use muster_backups::duties::{captured_apps, definitions, spread_apps};
+use muster_backups::duties::{
+    captured_apps, definitions, folders_to_find, spread_apps, unfinished_restores,
+};
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::{Group, Source, images, work};
 use muster_model::{HostBackups, VolumeBackup, WallSeconds};
@@ -33,14 +35,21 @@ impl Agent {
         cluster.update_folders().await;
         // A container may have started or stopped a moment ago.
         cluster.observer.observe().await;
+        let apps = request.apps.clone();
+        let folders = cluster.core.query(move |core| folders_to_find(&core.view(), &apps)).await?;
+        let disks = match folders.is_empty() {
+            true => BTreeMap::new(),
+            false => self.query_data(cluster, folders).await?,
+        };
         let (apps, settings) = (request.apps.clone(), restic.settings().clone());
         let query = move |core: &Core| {
             let view = core.view();
-            let spread = spread_apps(&view, &apps);
+            let (mut found, spread) = (work(&view, &apps), spread_apps(&view, &apps));
+            found.left_out.extend(unfinished_restores(&view, &apps));
             (
-                work(&view, &apps),
+                found,
                 images::local_only(&view, &apps),
-                definitions(&view, &settings, &apps),
+                definitions(&view, &settings, &apps, &disks),
                 spread,
             )
         };
@@ -51,9 +60,9 @@ impl Agent {
                 captured_apps(group).into_iter().find(|app| spread.contains_key(*app)).cloned();
             (group.members.is_empty(), first.is_none(), first)
         });
-        let meetings =
-            found.groups.iter().map(|group| Meeting::new((self, cluster), group, *run, &spread));
-        let meetings: Vec<Meeting<'_>> = meetings.collect();
+        let barriers =
+            found.groups.iter().map(|group| Barrier::new((self, cluster), group, *run, &spread));
+        let barriers: Vec<Barrier<'_>> = barriers.collect();
         for group in &mut found.groups {
             drop_uncreated(&self.storage, group).await;
         }
@@ -73,14 +82,14 @@ impl Agent {
         let (refused, now) = (Vec::from_iter(refused), cluster.core.now().wall);
         cluster.report_backups(|report| record_results(&mut report.volumes, &refused, now)).await?;
         let mut volumes = Vec::from_iter(refused.iter().map(volume_view));
-        for (group, meeting) in found.groups.iter().zip(&meetings) {
+        for (group, barrier) in found.groups.iter().zip(&barriers) {
             let mut outcomes = match &opened {
-                Ok(()) => self.back_up_group(cluster, &restic, group, meeting).await,
+                Ok(()) => Box::pin(self.back_up_group(cluster, &restic, group, barrier)).await,
                 Err(reason) => all_failed(&group.volumes, reason).collect(),
             };
-            if !meeting.is_strict() {
+            if !barrier.is_strict() {
                 // They must not wait for a host that has failed early.
-                meeting.leave(true).await;
+                barrier.leave(true).await;
             }
             let now = cluster.core.now().wall;
             let outcome_of = |source: &Source| {
@@ -199,7 +208,7 @@ impl Agent {
         cluster: &Cluster,
         restic: &Restic<'_>,
         group: &Group,
-        meeting: &Meeting<'_>,
+        barrier: &Barrier<'_>,
     ) -> BTreeMap<String, Outcome> {
         if group.volumes.is_empty() {
             return BTreeMap::new();
@@ -228,8 +237,8 @@ impl Agent {
                 let copy = match copied.is_empty() {
                     true => Ok((WallSeconds::default(), Vec::new())),
                     false => {
-                        let copy = cluster.capture(&copied, meeting).await;
-                        meeting.leave(copy.is_ok()).await;
+                        let copy = cluster.capture(&copied, barrier).await;
+                        barrier.leave(copy.is_ok()).await;
                         copy
                     }
                 };
@@ -250,7 +259,7 @@ impl Agent {
             Ok((at, copies)) => {
                 // A restore then knows that this is not the moment of the app's other data.
                 let apart =
-                    meeting.is_missed().then(|| restic.for_run(Some(WallSeconds(at.0 + 1))));
+                    barrier.is_missed().then(|| restic.for_run(Some(WallSeconds(at.0 + 1))));
                 let restic = apart.as_ref().unwrap_or(restic);
                 for (source, copy) in copied.iter().zip(copies) {
                     let saved = restic.back_up(source, &copy.name, Some(at)).await;

@@ -170,6 +170,9 @@ async fn await_services<'r>(
     context.set_interrupt_hint(hint);
     if let [app] = apps[..] {
         let result = options.wait.until_restored(app, context).await;
+        if result.is_ok() && is_stopped(app, context).await {
+            context.printer.say(&format!("app `{app}` is stopped, as it was at its backup"));
+        }
         return result.err().map(|error| (app, error)).into_iter().collect();
     }
     context.printer.say(&format!("starting {}", show::count(apps.len(), "app")));
@@ -178,11 +181,23 @@ async fn await_services<'r>(
     let waits = apps.into_iter().map(|app| async move {
         let (what, ready) = (format!("app `{app}`"), options.wait.until_restored(app, silent));
         let result = explained(&context.printer, &what, ready).await;
-        let state = if result.is_ok() { "running" } else { "not ready" };
+        let state = match result {
+            Ok(()) if is_stopped(app, context).await => "stopped, as it was at its backup",
+            Ok(()) => "running",
+            Err(_) => "not ready",
+        };
         context.printer.say(&format!("{what} is {state}"));
         result.err().map(|error| (app, error.within(app.as_str())))
     });
     join_all(waits).await.into_iter().flatten().collect()
+}
+
+/// Returns true if a user had stopped all services of an app.
+async fn is_stopped(app: &AppName, context: &Context) -> bool {
+    context.client().revision(app).await.is_ok_and(|revision| {
+        let all = &revision.deployments;
+        !all.is_empty() && all.values().all(|deployment| deployment.held.is_some())
+    })
 }
 
 fn print_summary(

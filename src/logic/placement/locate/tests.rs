@@ -25,9 +25,8 @@ fn found(name: &str, text: &str) -> Found {
             empty: content.is_empty(),
             system: content == "system",
             fingerprint: Some(content.to_owned()),
-            changed: None,
             shared: content.starts_with("nas"),
-            missing: false,
+            ..DataCopy::default()
         };
         found.get_mut(&id).unwrap().insert(name.to_owned(), copy);
     }

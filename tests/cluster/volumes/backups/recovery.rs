@@ -152,6 +152,12 @@ fn interrupt_restore(cluster: &Cluster) {
     sh(cluster, &format!("mv pack {pack}")).success();
 
     assert_prints(cluster, "MUSTER backup ls", 0, &["muster restore"]);
+    assert_prints(
+        cluster,
+        "MUSTER backup run",
+        0,
+        &["app `shop`: it is waiting for `muster restore"],
+    );
     sh(cluster, "MUSTER start -p shop").assert_exit(1, "muster restore");
     // Longer than the interval of the job.
     holds_for(Duration::from_secs(4), || assert_eq!(sh(cluster, "cat seen/log").stdout, ""));
@@ -183,4 +189,30 @@ fn assert_recovered(cluster: &Cluster) {
     );
     let source = sh(cluster, "MUSTER config -p shop --source -o source && cat source/compose.yaml");
     assert_eq!(source.success(), SHOP.trim_end());
+}
+
+#[test]
+fn app_comes_back_stopped_and_only_on_a_mounted_disk() {
+    let cluster = &Cluster::with_images(1, &IMAGES);
+    let add_disk = || cluster.control(&["disk", "h1", "/srv/pool", "add"]);
+    add_disk();
+    up(cluster, "pool/photos", PHOTOS);
+    inside(cluster, "photos", "echo photo >/data/v");
+    sh(cluster, "MUSTER stop -p photos").success();
+    create_repository(cluster, "");
+    back_up(cluster);
+
+    cluster.control(&["down"]);
+    cluster.control(&["up", "1"]);
+    cluster.start_agent("h1");
+    cluster.load("h1", &IMAGES);
+    sh(cluster, "MUSTER init --name new").success();
+    set_backups(cluster, "--no-schedule");
+    let problem = "was on the disk `/srv/pool`, which is not mounted on host `new`";
+    assert_prints(cluster, "MUSTER restore --all", 1, &[problem]);
+    sh(cluster, "test ! -e pool/photos").success();
+
+    add_disk();
+    assert_prints(cluster, "MUSTER restore --all", 0, &["app `photos` is stopped"]);
+    assert_eq!(sh(cluster, "cat pool/photos/data/v").success(), "photo");
 }

@@ -62,6 +62,8 @@ fn folder_does_not_move_back_to_a_host_whose_disk_is_missing() {
     let mv = |to: &str| sh(cluster, "h2", &format!("MUSTER volume mv /srv/pool/back/data {to}"));
     mv("h2").success();
     await_output(cluster, "h1", "readlink pool/back/data", "moved-to-h2");
+    // The old copy is the last data of h1 on that disk.
+    sh(cluster, "h1", "MUSTER volume rm -y pool/back/data.old-*").success();
 
     disk(cluster, "h1", "unplug");
     mv("h1").assert_exit(1, "belongs on the disk `/srv/pool`, which is not mounted");
