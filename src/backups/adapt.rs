@@ -107,8 +107,10 @@ pub fn surplus_parts(
         let users = revision.deployments.values().filter(|it| it.volumes().contains(key));
         let hosts = users.flat_map(|it| suitable(view, &it.placement.constraints));
         let (n_saved, n_hosts) = (saved.len(), hosts.collect::<BTreeSet<_>>().len());
+        let names = Vec::from_iter(saved.iter().filter_map(|(part, ())| part.host.as_deref()));
+        let names = names.join("`, `");
         let message = format!(
-            "volume `{key}` has data from {n_saved} hosts, but only {n_hosts} can run its service"
+            "volume `{key}` has data from the hosts `{names}`, but only {n_hosts} can run its service"
         );
         (n_saved > n_hosts)
             .then(|| problem(message, "add hosts, or leave the rest out with `--force`"))
@@ -124,10 +126,10 @@ pub fn unmounted_disks(
 ) -> BTreeMap<String, String> {
     let lacking = parts.iter().filter_map(|(Part { key, disk, .. }, _)| {
         let (disk, found) = (disk.as_ref()?, found?);
-        let nearest = Path::new(key).ancestors().find_map(|path| found.get(path.to_str()?));
+        let mut above = Path::new(key).ancestors().filter_map(|path| found.get(path.to_str()?));
+        let nearest = above.find(|copy| !copy.missing);
         // A file server, or a host with an older version, reports no disk.
-        let current = nearest
-            .map_or(Some("/"), |it| if it.missing { Some("/") } else { it.disk.as_deref() })?;
+        let current = nearest.map_or(Some("/"), |copy| copy.disk.as_deref())?;
         (current != disk && is_within(disk, current)).then(|| (disk.clone(), key.clone()))
     });
     lacking.collect()
@@ -229,7 +231,9 @@ mod tests {
             ("/mnt/tank/shop", "/mnt/tank/shop", false),
         ] {
             let copy = DataCopy { disk: Some(disk.to_owned()), ..DataCopy::default() };
-            let lacking = unmounted_disks(&parts, Some(&[(path.to_owned(), copy)].into()));
+            let deleted = DataCopy { missing: true, ..DataCopy::default() };
+            let found = [(path.to_owned(), copy), (parts[0].0.key.clone(), deleted)];
+            let lacking = unmounted_disks(&parts, Some(&found.into()));
             assert_eq!(lacking.contains_key("/mnt/tank"), is_lacking, "{path} on {disk}");
         }
     }

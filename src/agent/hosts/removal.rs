@@ -77,8 +77,8 @@ struct LostVolume {
     aside: Option<String>,
     /// Whether its services wait for `muster up`.
     needs_up: bool,
-    /// Its app, if it has a backup.
-    backup_of: Option<AppName>,
+    /// How to continue from its backup, if it has one.
+    restore_hint: Option<String>,
 }
 
 impl LostVolume {
@@ -100,7 +100,7 @@ impl LostVolume {
             self.aside.as_ref().filter(|_| self.copy_on.is_none() && self.standby_on.is_none());
         let aside =
             aside.map(|name| format!("; `muster volume promote {name}` then puts older data back"));
-        let backup = self.backup_of.as_ref().map(|app| format!("; {}", restore_hint(app)));
+        let backup = self.restore_hint.as_ref().map(|hint| format!("; {hint}"));
         Change {
             action: muster_api::Action::Remove,
             subject: format!("{kind} {}", self.name),
@@ -116,11 +116,10 @@ impl LostVolume {
     }
 }
 
-fn restore_hint(app: &AppName) -> String {
-    format!(
-        "to continue from its backup, run `muster down -p {app}` before the removal, and \
-         `muster restore {app}` after it"
-    )
+fn restore_hint(core: &Core, app: &AppName) -> String {
+    let is_up = core.state().winner(app).is_some_and(|winner| winner.intent == Intent::Run);
+    let down = if is_up { format!("run `muster down -p {app}`, ") } else { String::new() };
+    format!("to continue from its backup, {down}force the removal, and run `muster restore {app}`")
 }
 
 /// Returns the effects of removing a host, and the volumes that apps use there.
@@ -144,7 +143,7 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
     let backups = core.state().backups().find(|(host, _)| **host == id).map(|(_, it)| &it.volumes);
     for volume in &mut volumes {
         let backup = backups.and_then(|all| all.get(&volume.name)).filter(|it| it.last.is_some());
-        volume.backup_of = backup.and_then(|it| it.apps.first().cloned());
+        volume.restore_hint = backup.and_then(|it| Some(restore_hint(core, it.apps.first()?)));
     }
     // If several apps mount a volume, report one that starts without waiting for `up`.
     volumes.sort_by(|a, b| (&a.name, a.needs_up).cmp(&(&b.name, b.needs_up)));
@@ -187,7 +186,7 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
             standby_on,
             aside,
             needs_up,
-            backup_of: None,
+            restore_hint: None,
         }
     });
     volumes.collect()
@@ -253,8 +252,8 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());
     match volume {
         None => Ok(()),
-        Some(LostVolume { name: volume, copy_on: None, backup_of, .. }) => {
-            let backup = backup_of.as_ref().map(|app| format!("; {}", restore_hint(app)));
+        Some(LostVolume { name: volume, copy_on: None, restore_hint, .. }) => {
+            let backup = restore_hint.as_ref().map(|hint| format!("; {hint}"));
             Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`")).hint(
                 format!(
                     "bring the host back to save the data, or use `--force` to start without it{}",
@@ -334,7 +333,7 @@ mod tests {
                 standby_on: None,
                 aside: None,
                 needs_up: false,
-                backup_of: None,
+                restore_hint: None,
             }]
         };
         assert_eq!(found(&cluster), lost(None));
@@ -353,7 +352,7 @@ mod tests {
                 standby_on,
                 aside,
                 needs_up: false,
-                backup_of: None,
+                restore_hint: None,
             };
             assert_eq!(lost.change("h2").reason.contains("promote data.old-"), is_suggested);
         }
