@@ -190,6 +190,7 @@ fn is_used(state: &State, revision: &Revision, name: &StoredName) -> bool {
             Middleware::name_of(name).is_some()
                 && revision.deployments.values().any(|it| !it.routes.is_empty())
         }
+        // The setting for egress parses as limits.
         StoredKind::Project => match state.stored_json(name) {
             Some(ProjectEntry::Role { app: own, .. } | ProjectEntry::Limits { app: own, .. }) => {
                 own == *app
@@ -224,4 +225,23 @@ pub(crate) fn by_key<'p, T>(
         groups.entry(part.key.as_str()).or_default().push((part, value));
     }
     groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{Cluster, deployment, revision};
+    use muster_model::{Egress, ProjectEgress};
+
+    #[test]
+    fn egress_of_a_project_is_saved_with_its_app() {
+        let shop = revision(1, &[("web", deployment("a", 1))]);
+        let mut cluster = Cluster::new(1);
+        for (app, is_saved) in [("shop", true), ("blog", false)] {
+            let name = ProjectEgress::stored_name(&app.into());
+            let json = serde_json::to_vec(&ProjectEgress::new(app.into(), Egress::Internet));
+            cluster.store(name.clone(), &json.unwrap());
+            assert_eq!(is_used(&cluster.state, &shop, &name), is_saved, "{app}");
+        }
+    }
 }

@@ -15,7 +15,8 @@ use muster_model::{
     AppName, Availability, Condition, Constraint, Dependency, Deployment, Generation, Health,
     HostBackups, HostFacts, HostId, HostStandbys, HostWanted, Liveness, Measured, Moment, Mount,
     NetworkName, Past, Phase, Plan, Record, RecordBody, RecordKey, ReplicaId, ReplicaStatus,
-    Revision, RunRequest, SealedRevision, StandbyCopy, Templates, Version, WallSeconds,
+    Revision, RunRequest, SealedRevision, StandbyCopy, StoredChange, StoredInfo, StoredName,
+    Templates, Version, WallSeconds,
 };
 
 /// A cluster as seen by host 1.
@@ -100,6 +101,12 @@ impl Cluster {
     /// Sets the desired state of host `target` through host `by`.
     pub fn want(&mut self, by: usize, target: usize, wanted: HostWanted) {
         self.put_record(&host(by), RecordKey::Wanted(host(target)), RecordBody::of(&wanted));
+    }
+
+    /// Stores an object.
+    pub fn store(&mut self, name: StoredName, content: &[u8]) {
+        let file = Some((StoredInfo::default(), data_encoding::BASE64.encode(content)));
+        self.state.store(&StoredChange { name, file });
     }
 
     /// Sets the measurements reported by a host.

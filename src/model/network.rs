@@ -1,5 +1,6 @@
 //! Networks of an app, and how its services are reached.
 
+mod egress;
 mod floating;
 pub(crate) mod intent;
 pub(crate) mod ipv6;
@@ -14,6 +15,7 @@ use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::egress::{EgressIntent, ProjectEgress};
 pub use self::floating::*;
 pub use self::port_range::PortRange;
 use super::{AppName, NetworkName};
@@ -153,6 +155,35 @@ pub struct NetworkSpec {
     /// Whether its containers also get IPv6 addresses (`enable_ipv6`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ipv6: bool,
+    /// What its containers may reach outside the cluster (`x-egress`).
+    #[serde(default, skip_serializing_if = "Egress::is_any")]
+    pub egress: Egress,
+}
+
+/// What containers may reach outside the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Egress {
+    /// Everything that their host reaches.
+    #[default]
+    Any,
+    /// Public addresses, but not the LAN, the hosts or link-local addresses.
+    Internet,
+}
+
+impl Egress {
+    /// Returns true for the default.
+    pub fn is_any(&self) -> bool {
+        *self == Self::Any
+    }
+
+    /// Returns `any` or `internet`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Any => "any",
+            Self::Internet => "internet",
+        }
+    }
 }
 
 impl NetworkSpec {

@@ -229,6 +229,7 @@ pub async fn remove_all() -> Result<(), NetworkError> {
     let table = nft::remove(nft::TABLE).await;
     // The kernel may lack IPv6.
     _ = nft::remove(nft::RELAY_TABLE).await;
+    _ = nft::remove(nft::EGRESS_TABLE).await;
     let counters = nft::remove(nft::COUNTERS_TABLE).await;
     let clients = client_ip::remove().await;
     let links = device::remove().await;

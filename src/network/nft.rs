@@ -20,6 +20,8 @@ pub(super) const CLIENTS_TABLE: [&str; 2] = ["ip", "muster_clients"];
 pub(super) const IPV6_TABLE: [&str; 2] = ["ip6", "muster"];
 /// Family and name of the table that leads port ranges to the relay.
 pub(super) const RELAY_TABLE: [&str; 2] = ["ip6", "muster_relay"];
+/// Family and name of the table that restricts the egress of containers over IPv6.
+pub(super) const EGRESS_TABLE: [&str; 2] = ["ip6", "muster_egress"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 

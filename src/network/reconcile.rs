@@ -3,6 +3,7 @@
 
 pub(crate) mod rules;
 mod step;
+mod surroundings;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use self::rules::{AppliedTable, OptionalTable, ensure_table};
 use self::step::Step;
+use self::surroundings::Observer;
 use super::device::{self, Link};
 use super::listeners::{DNS_PORT, has_foreign_listener};
 use super::netlink::with_handle;
@@ -22,7 +24,7 @@ use super::published::{PortReservations, is_taken};
 use super::ranges::Ranges;
 use super::relay::Relays;
 use super::routes::RoutingMode;
-use super::ruleset::{needs_loopback, ruleset};
+use super::ruleset::{egress, needs_loopback, ruleset};
 use super::sockets::BindAddress;
 use super::sysctl::{self, BridgeFiltering};
 use super::table::Ruleset;
@@ -135,6 +137,8 @@ struct Reconciler {
     ranges: Ranges,
     relays: Relays,
     relay_table: OptionalTable,
+    host: Observer,
+    egress_table: OptionalTable,
     modprobe_attempted: bool,
     /// Whether conntrack may still have entries that contradict the rules.
     flows_are_stale: bool,
@@ -192,9 +196,18 @@ impl Reconciler {
         self.taken = taken;
 
         let bridged = self.bridged().await;
-        let wanted = ruleset(&intent, self.tunnel_port, bridged);
+        self.problems.extend(self.host.update(&intent).await.err().map(|it| it.describe()));
+        let wanted = ruleset(&intent, self.tunnel_port, bridged, &self.host.found);
         let n_repairs = self.writer.n_repairs;
-        let rules = ensure_table(&mut self.writer, &mut self.table, wanted);
+        let rules = async {
+            ensure_table(&mut self.writer, &mut self.table, wanted).await?;
+            let wanted = egress::ipv6_table(&intent, &self.host.found);
+            if ipv6::has_ipv6() {
+                self.egress_table.ensure(&mut self.writer, wanted).await
+            } else {
+                Ok(())
+            }
+        };
         let rules = self.rules.attempt(rules).await;
         let rules_applied = rules.is_ok();
         // Flows that started while the rules were missing have no translation.

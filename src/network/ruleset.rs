@@ -16,6 +16,7 @@
 //! - `into_pool` drops every packet for a container that no rule allows. `between_containers` rejects connections
 //!   between containers that share no network, on this host and on others, unless they use a published port. See
 //!   [`multihomed`] for containers on several networks.
+//! - The chains of [`egress`] keep restricted containers away from the LAN and the hosts.
 //! - `nat_clients` preserves the address of clients outside the cluster; see [`client_ip`].
 //! - `nat_postrouting` rewrites the source address where the reply would take another path or the receiver would not
 //!   know the sender, and masquerades packets that leave the pool.
@@ -29,6 +30,7 @@
 //! All names contain an underscore to avoid keywords of nft, which gains new ones with each version.
 
 pub(crate) mod dns_redirect;
+pub(crate) mod egress;
 mod filters;
 pub(crate) mod load_balancing;
 pub(crate) mod multihomed;
@@ -37,6 +39,7 @@ pub(crate) mod source_filter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use self::egress::Surroundings;
 use self::filters::{filter_chains, to_stub};
 use self::load_balancing::{port_rules, service_rules};
 use self::multihomed::JoinedNetwork;
@@ -86,6 +89,7 @@ pub(super) fn ruleset(
     intent: &NetworkIntent,
     tunnels: Option<u16>,
     bridged: BridgeFiltering,
+    host: &Surroundings,
 ) -> Ruleset {
     let ports = ports(intent);
     let mut table = Table::new(TABLE);
@@ -103,6 +107,7 @@ pub(super) fn ruleset(
         table.set("set agent_alive", &kind, std::iter::once("4".to_owned()));
         client_ip::preserve_sources(&mut table, intent);
     }
+    egress::add(&mut table, intent, host);
     // Matches any packet of a container. It must be the last set, as the kernel fills them in this order. Two halves
     // instead of /0 are ordinary prefixes for every version of nft.
     let kind = "type ipv4_addr . ipv4_addr\n  flags interval";
@@ -328,6 +333,10 @@ fn port_key((address, protocol, port): &Port) -> String {
 mod tests {
     use super::*;
     use muster_model::{Affinity, Protocol};
+
+    fn ruleset(intent: &NetworkIntent, tunnels: Option<u16>, bridged: BridgeFiltering) -> Ruleset {
+        super::ruleset(intent, tunnels, bridged, &Surroundings::default())
+    }
 
     fn intent() -> NetworkIntent {
         NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap())

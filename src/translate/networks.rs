@@ -7,6 +7,7 @@ pub(crate) mod ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::extensions::egress;
 use super::pods;
 use super::scope::Scope;
 use super::service::{is_shared, local_network_mode};
@@ -181,7 +182,8 @@ pub(super) fn used_networks(
         };
         let (internal, labels) = (network.internal, network.labels.clone());
         let ipv6 = has_ipv6(project, key.as_str());
-        specs.insert(key.clone(), NetworkSpec { name, internal, labels, shared, ipv6 });
+        let egress = egress::convert(key.as_str(), network, notes);
+        specs.insert(key.clone(), NetworkSpec { name, internal, labels, shared, ipv6, egress });
     }
     specs
 }

@@ -7,6 +7,7 @@ mod completion;
 pub mod data_loss;
 mod deprecated;
 pub mod dns_zone;
+pub mod egress;
 pub mod engine_requests;
 pub mod history;
 pub mod hosts;

@@ -1,13 +1,10 @@
-//! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes, and
-//! `confine`, with `escapes`, `locks` and `claims`, keeps members inside their project.
+//! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes,
+//! `egress` stores what containers may reach, and `confine` keeps members inside their project.
 
-mod claims;
 pub(crate) mod confine;
+pub(crate) mod egress;
 mod entries;
-mod escapes;
 pub(crate) mod limits;
-mod locks;
-pub(crate) mod loopback;
 pub(crate) mod volumes;
 
 use std::collections::BTreeMap;
@@ -21,13 +18,16 @@ use super::operators::check_name;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{
-    Advice, ApiError, ErrorKind, Principal, ProjectChanged, ProjectView, Projects, SetLimits,
-    StoredChanged, did_you_mean,
+    Advice, ApiError, ErrorKind, Principal, ProjectChanged, ProjectView, Projects, SetEgress,
+    SetLimits, StoredChanged, did_you_mean,
 };
 use muster_logic::core::Core;
+use muster_logic::network::egress::project_egress;
 use muster_logic::placement::quota::Quota;
 use muster_logic::state::State;
-use muster_model::{AppName, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role};
+use muster_model::{
+    AppName, Egress, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role,
+};
 
 /// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
 const MEMBERS_MAX: usize = 200;
@@ -89,9 +89,42 @@ impl Projects for Agent {
         self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
         result
     }
+
+    async fn set_egress(
+        &self,
+        principal: &Principal,
+        app: &AppName,
+        SetEgress { egress }: SetEgress,
+    ) -> Result<ProjectChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.change_egress(&cluster, app, egress).await;
+        let what = format!("project limit {app} --egress {}", egress.as_str());
+        self.audited(principal, what, result).await
+    }
 }
 
 impl Agent {
+    async fn change_egress(
+        &self,
+        cluster: &Cluster,
+        app: &AppName,
+        egress: Egress,
+    ) -> Result<ProjectChanged, ApiError> {
+        check_app(app)?;
+        let name = app.clone();
+        let differs = move |state: &State| project_egress(state, &name) != Some(egress);
+        let stored = self.write_egress(cluster, app, egress, differs).await?;
+        let app = app.clone();
+        let query = move |core: &Core| {
+            let notes = match egress {
+                Egress::Any => Vec::new(),
+                Egress::Internet => muster_views::egress::notes(&core.view(), &app),
+            };
+            ProjectChanged { project: find_or_default(core.state(), &app), stored, notes }
+        };
+        cluster.core.query(query).await
+    }
+
     async fn change_role(
         &self,
         cluster: &Cluster,
@@ -103,7 +136,11 @@ impl Agent {
         check_name(name)?;
         let (of, member) = (app.clone(), name.to_owned());
         let check = move |core: &Core| check_role(core.state(), &of, &member, role);
-        let notes = cluster.core.query(check).await??;
+        let mut notes = cluster.core.query(check).await??;
+        // Before the role exists. Viewers run no code, so their role must not cut off a running app.
+        if role >= Some(ProjectRole::Deployer) {
+            notes.extend(self.restrict_egress(cluster, app).await?);
+        }
         let stored = self.write_role(cluster, app, name, role).await?;
         let app = app.clone();
         let project = cluster.core.query(move |core| find_or_default(core.state(), &app)).await?;
@@ -175,6 +212,7 @@ fn view(state: &State, app: &AppName) -> ProjectView {
         members: BTreeMap::new(),
         limits: quota.limits,
         usage: ProjectAmounts { volume_size, ..limits::usage(state, app) },
+        egress: Some(project_egress(state, app).unwrap_or_default()),
     }
 }
 
@@ -186,6 +224,8 @@ fn select(state: &State, is_wanted: impl Fn(&AppName) -> bool) -> BTreeMap<AppNa
     for entry in entries(state) {
         let (app, member) = match entry {
             ProjectEntry::Role { app, name, role } => (app, Some((name, role))),
+            // The setting for egress, which outlives the members that caused it.
+            ProjectEntry::Limits { app: _, limits } if limits.is_empty() => continue,
             ProjectEntry::Limits { app, limits: _ } => (app, None),
             ProjectEntry::Volumes { .. } => continue,
         };
@@ -197,7 +237,8 @@ fn select(state: &State, is_wanted: impl Fn(&AppName) -> bool) -> BTreeMap<AppNa
 }
 
 fn find(state: &State, app: &AppName) -> Option<ProjectView> {
-    select(state, |other| other == app).remove(app)
+    let listed = select(state, |other| other == app).remove(app);
+    listed.or_else(|| project_egress(state, app).map(|_| view(state, app)))
 }
 
 fn find_or_default(state: &State, app: &AppName) -> ProjectView {

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 
 use crate::access::audit::AuditChange;
 use crate::access::dashboard::stored::Settings;
+use crate::access::projects::egress::shared_projects;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::hosts::boot;
@@ -19,12 +20,13 @@ use crate::rpc::peer_call::PeerCall;
 use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use muster_doctor::{AgentState, Port, Subject};
 use muster_git::webhooks::Webhook;
+use muster_logic::core::Core;
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
 use muster_views::standby_health::{Overdue, overdue, without_failover};
-use muster_views::{arrivals, missing_data, protection, whatif, witness};
+use muster_views::{arrivals, egress, missing_data, protection, whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -47,6 +49,8 @@ impl Checks for Agent {
                 Finding::problem("address", found, "check `muster network address ls`")
             }));
         }
+        let open = |core: &Core| egress::findings(&core.view(), &shared_projects(core.state()));
+        all.extend(cluster.core.on_snapshot(open).await?);
         all.extend(cluster.core.query(|core| witness::findings(&core.view())).await?);
         all.extend(cluster.core.on_snapshot(|core| protection::move_findings(&core.view())).await?);
         all.extend(cluster.core.query(|core| arrivals::takeover_findings(&core.view())).await?);

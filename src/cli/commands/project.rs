@@ -5,9 +5,9 @@ use crate::deploy::{stored, submit};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::printer;
 use crate::ui::show::{self, Column};
-use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
+use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetEgress, SetLimits};
 use muster_compose::project::parse_bytes;
-use muster_model::{AppName, ProjectResource, ProjectRole};
+use muster_model::{AppName, Egress, ProjectResource, ProjectRole};
 
 /// Share the cluster: manage the members and limits of projects
 ///
@@ -92,6 +92,17 @@ struct LimitArgs {
     /// Number of host names of sites
     #[arg(long, value_name = "N", value_parser = parse_count)]
     sites: Option<Limit>,
+    /// What its containers may reach outside the cluster
+    #[arg(long, value_enum)]
+    egress: Option<EgressArg>,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum EgressArg {
+    /// Public addresses, but not the LAN or the hosts; the default once a project has a deployer
+    Internet,
+    /// Everything that their host reaches
+    Any,
 }
 
 /// An amount, or `None` to remove the limit.
@@ -99,7 +110,8 @@ struct LimitArgs {
 struct Limit(Option<u64>);
 
 impl From<LimitArgs> for SetLimits {
-    fn from(LimitArgs { cpus, memory, volume_size, replicas, ports, sites }: LimitArgs) -> Self {
+    fn from(args: LimitArgs) -> Self {
+        let LimitArgs { cpus, memory, volume_size, replicas, ports, sites, egress: _ } = args;
         let mut request = Self::default();
         let limits = [cpus, memory, volume_size, replicas, ports, sites];
         for (resource, limit) in ProjectResource::ALL.into_iter().zip(limits) {
@@ -139,12 +151,34 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> CliResult {
         }
         ProjectCommand::Limit { app, limits } => {
             maybe(&app);
-            let changed = client.set_limits(&app, &limits.into()).await?;
+            let changed = set_limits(&app, limits, context).await?;
             context.printer.say_lines(&usage(&changed.project, printer::stderr_width()));
             report(&changed, &format!("project `{app}` has these limits"), context)?;
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Egress comes first, so that nothing changes if the agent is too old for it.
+async fn set_limits(
+    app: &AppName,
+    limits: LimitArgs,
+    context: &Context,
+) -> Result<ProjectChanged, CliError> {
+    let client = context.client();
+    let egress = match limits.egress {
+        None => return Ok(client.set_limits(app, &limits.into()).await?),
+        Some(EgressArg::Internet) => Egress::Internet,
+        Some(EgressArg::Any) => Egress::Any,
+    };
+    let first = client.set_egress(app, &SetEgress { egress }).await?;
+    let request = SetLimits::from(limits);
+    if request == SetLimits::default() {
+        return Ok(first);
+    }
+    let ProjectChanged { project, stored, notes } = client.set_limits(app, &request).await?;
+    let stored = if stored.changed { stored } else { first.stored };
+    Ok(ProjectChanged { project, stored, notes: [first.notes, notes].concat() })
 }
 
 fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<(), CliError> {
@@ -207,6 +241,8 @@ fn usage(project: &ProjectView, width: Option<u16>) -> String {
             [project.usage, project.limits].map(|all| amount(resource, all.get(resource)));
         vec![resource.to_string(), used, limit]
     });
+    let egress = project.egress.unwrap_or_default().as_str();
+    let rows = [&rows[..], &[["egress", "-", egress].map(str::to_owned).into()]].concat();
     show::table(&["RESOURCE", "USED", "LIMIT"].map(Column::new), &rows, width)
 }
 

@@ -10,7 +10,7 @@ use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
 use muster_api::{DeployTokenRequest, RemoveToken, TokenRequest, TokenView};
-use muster_model::AppName;
+use muster_model::{AppName, Egress};
 use muster_swarm::{DeployToken, Token, TokenError};
 
 /// Create tokens for new hosts and CI jobs; list and revoke tokens and invitations
@@ -104,7 +104,17 @@ async fn create_for_ci(
     context.set_interrupt_hint("it may have been created; check with `muster token ls`");
     let name = name.unwrap_or_else(|| format!("{app}-ci"));
     let request = DeployTokenRequest { app, name, ttl_seconds: ttl.as_secs() };
-    let issued = context.client().create_deploy_token(&request).await?;
+    let (client, app) = (context.client(), &request.app);
+    let issued = client.create_deploy_token(&request).await?;
+    // The token may be the first deployer of the project. It must be shown even if this request fails.
+    let projects = client.projects().await.unwrap_or_default();
+    let project = projects.iter().find(|project| project.app == *app);
+    if project.is_some_and(|project| project.egress == Some(Egress::Internet)) {
+        context.printer.warn(&format!(
+            "containers of `{app}` reach the internet, but not the LAN or the hosts; to allow that, run \
+             `muster project limit {app} --egress any`"
+        ));
+    }
     if context.json {
         return context.finish_with_json(&issued);
     }

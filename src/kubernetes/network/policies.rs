@@ -9,6 +9,7 @@ use crate::object::{
     Body, LabelSelector, Map, Peer, PolicyEgress, PolicyIngress, PolicyPort, PolicySpec,
 };
 use crate::unit::{Unit, Units};
+use muster_translate::extensions::egress;
 
 /// The label that pods of a network have.
 pub(crate) fn label(network: &str) -> String {
@@ -42,9 +43,19 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
     }
 }
 
-/// Notes that several networks are not isolated without policies.
+/// Notes that `x-egress` is lost, and that several networks are not isolated without policies.
 pub(crate) fn report_unisolated(draft: &mut Draft<'_>, units: &Units) {
     let used: std::collections::BTreeSet<String> = units.iter().flat_map(networks).collect();
+    for name in &used {
+        let value = draft.project.networks.get(name).and_then(|it| it.other.get(egress::KEY));
+        if value.is_some_and(|value| value != "any") {
+            let path = format!("networks.{name}.{}", egress::KEY);
+            let reason =
+                "pods reach the LAN and the nodes, whose addresses the export does not know";
+            let remedy = "add a NetworkPolicy with an `ipBlock` that excludes them";
+            draft.notes.add(path, muster_translate::Verdict::Ignored, reason, remedy);
+        }
+    }
     if draft.options.network_policies || used.len() < 2 {
         return;
     }

@@ -400,6 +400,15 @@ fn standby_copies_are_reported_as_ignored() {
 }
 
 #[test]
+fn restricted_egress_is_reported_as_lost() {
+    let (_, notes) = objects(&project(json!({
+        "services": {"web": {"image": "a"}},
+        "networks": {"default": {"x-egress": "internet"}},
+    })));
+    assert_reason(&notes, "networks.default.x-egress", "pods reach the LAN");
+}
+
+#[test]
 fn init_step_of_a_disabled_service_becomes_a_job() {
     let web = json!({"image": "web", "profiles": ["shop"], "depends_on": {
         "migrate": {"condition": "service_completed_successfully"}}});

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::view::ClusterView;
-use muster_model::{AppName, NetworkName};
+use muster_model::{AppName, NetworkBlock, NetworkName};
 
 /// The last result, and the apps that have not changed since.
 pub(crate) struct Previous<'p, T>(pub(crate) Option<(&'p T, &'p BTreeSet<&'p AppName>)>);
@@ -37,6 +37,16 @@ pub(crate) fn common_networks<'v>(
         }
     }
     common
+}
+
+/// Returns true if the network of a block is internal, according to the latest revision that contains it, as replicas
+/// of an older one may still be running. A network that no revision contains counts as internal.
+pub(super) fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
+    let revisions = view.state.revisions(&block.app);
+    let known = revisions.filter_map(|(_, revision)| {
+        Some((revision.sequence(), revision.is_internal(&block.network)?))
+    });
+    known.max().is_none_or(|(_, internal)| internal)
 }
 
 /// Rebuilds a map with full nodes. Insertions leave up to half of its memory unused.

@@ -5,7 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 
-use super::common::{AppNetwork, Previous, common_networks};
+use super::common::{AppNetwork, Previous, common_networks, is_internal};
+use super::egress::egress_intent;
 use crate::ingress::proxies::withheld;
 use crate::ingress::sites::sites;
 use crate::placement::shutdown;
@@ -59,6 +60,7 @@ pub(crate) fn update_intent(
         networks: networks.blocks.into_values().collect(),
         ways_out: egress_addresses(view, &containers),
         internal: internal_blocks(view),
+        egress: egress_intent(view).map(Box::new),
         containers,
         former_resolvers: BTreeSet::new(),
         yields_dns_port: shares_host_network(view, &apps),
@@ -136,16 +138,6 @@ fn internal_blocks(view: &ClusterView<'_>) -> BTreeSet<Ipv4Net> {
         .filter(|block| is_internal(view, block) && !is_rehearsal(block))
         .map(|block| block.subnet)
         .collect()
-}
-
-/// Returns true if the network of a block is internal, according to the latest revision that contains it, as replicas
-/// of an older one may still be running. A network that no revision contains counts as internal.
-pub(super) fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
-    let revisions = view.state.revisions(&block.app);
-    let known = revisions.filter_map(|(_, revision)| {
-        Some((revision.sequence(), revision.is_internal(&block.network)?))
-    });
-    known.max().is_none_or(|(_, internal)| internal)
 }
 
 /// A running app: its plan and revision.

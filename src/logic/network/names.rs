@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use self::srv::add_srv_records;
-use super::common::{AppNetwork, Previous, common_networks, compact};
-use super::endpoints::{ipv6_addresses, is_internal, ready};
+use super::common::{AppNetwork, Previous, common_networks, compact, is_internal};
+use super::egress::restrict_name_servers;
+use super::endpoints::{ipv6_addresses, ready};
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
 use muster_model::hostnames::dns_safe_name;
@@ -84,6 +85,7 @@ pub(crate) fn update_names(
             table.views.insert(scope, compact(others));
         }
     }
+    restrict_name_servers(view, &mut table);
     // Containers only get connections from the apps whose names they see.
     for assignment in
         visible.iter().filter_map(|app| view.plans.get(app)).flat_map(|plan| &plan.assignments)

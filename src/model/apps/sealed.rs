@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use super::deployment::container_hash;
 use super::pod::{Companions, companions, container_hashes, merge_pod};
-use crate::{Deployment, NetworkName, Revision, RevisionId, ServiceName, sha256_hex};
+use crate::{Deployment, Egress, NetworkName, Revision, RevisionId, ServiceName, sha256_hex};
 
 /// An immutable revision with its id: the SHA-256 of the JSON with which it was created.
 ///
@@ -34,8 +34,8 @@ pub(crate) struct Sealed {
     pub(crate) container_hashes: BTreeMap<ServiceName, String>,
     /// Connection draining time in milliseconds, for deployments that have one.
     drains: Vec<(ServiceName, u64)>,
-    /// Whether each network is internal.
-    networks: Vec<(NetworkName, bool)>,
+    /// Whether each network is internal, and its egress.
+    networks: Vec<(NetworkName, bool, Egress)>,
     manages_data: bool,
     orders_move: bool,
     /// Whether this version would write the same JSON.
@@ -124,7 +124,7 @@ impl SealedRevision {
         });
         let drains = deployments.iter();
         let drains = drains.filter_map(|(name, d)| Some((name.clone(), d.update.drain_ms?)));
-        let networks = networks.iter().map(|(name, network)| (name.clone(), network.internal));
+        let networks = networks.iter().map(|(name, it)| (name.clone(), it.internal, it.egress));
         Self(Arc::new(Sealed {
             id,
             sequence: *sequence,
@@ -198,7 +198,12 @@ impl SealedRevision {
 
     /// Whether a network is internal. `None` if the revision does not have it.
     pub fn is_internal(&self, network: &NetworkName) -> Option<bool> {
-        self.0.networks.iter().find(|(name, _)| name == network).map(|(_, internal)| *internal)
+        self.0.networks.iter().find(|(name, ..)| name == network).map(|(_, internal, _)| *internal)
+    }
+
+    /// Returns the egress of each network. Does not unpack the revision.
+    pub fn egress(&self) -> impl Iterator<Item = (&NetworkName, Egress)> {
+        self.0.networks.iter().map(|(name, _, egress)| (name, *egress))
     }
 
     /// Parses a list of revisions, and omits those that this version cannot read.

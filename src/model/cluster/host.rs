@@ -129,6 +129,9 @@ pub struct HostFacts {
     /// Whether it supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
+    /// Whether it enforces [`Egress`](crate::Egress). The containers of older agents reach everything.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restricts_egress: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -263,6 +266,7 @@ impl HostFacts {
             commits_moves: true,
             saves_apps: true,
             takes_snapshots: true,
+            restricts_egress: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),
             missing_data: BTreeMap::new(),

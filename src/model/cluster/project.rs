@@ -183,7 +183,7 @@ impl ProjectEntry {
 }
 
 /// Uses a hash, because the names of apps and people may be too long for a stored name, or have other characters.
-fn stored_name(prefix: &str, subject: &str) -> StoredName {
+pub(crate) fn stored_name(prefix: &str, subject: &str) -> StoredName {
     let hash = sha256_hex(subject.as_bytes());
     StoredName { kind: StoredKind::Project, name: format!("{prefix}.{}", &hash[..32]) }
 }

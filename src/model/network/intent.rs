@@ -9,8 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Affinity, AppName, Contact, Filters, HostId, NetworkName, Protocol, RouteOrigin, SiteRoute,
-    Sites,
+    Affinity, AppName, Contact, EgressIntent, Filters, HostId, NetworkName, Protocol, RouteOrigin,
+    SiteRoute, Sites,
 };
 
 /// The network configuration that a host should have.
@@ -47,6 +47,8 @@ pub struct NetworkIntent {
     /// This host's blocks of internal networks, whose containers may still connect to the host. Those of rehearsals may
     /// not, because the host's ports lead to real services.
     pub internal: BTreeSet<Ipv4Net>,
+    /// Which containers only reach the internet; `None` if no app restricts that.
+    pub egress: Option<Box<EgressIntent>>,
     /// Former resolver addresses of this host, which older containers still use.
     pub former_resolvers: BTreeSet<Ipv4Addr>,
     /// Whether the resolver leaves port 53 to other programs, such as a container with the host's network.
@@ -77,6 +79,7 @@ impl NetworkIntent {
             containers: BTreeSet::new(),
             ways_out: BTreeSet::new(),
             internal: BTreeSet::new(),
+            egress: None,
             former_resolvers: BTreeSet::new(),
             yields_dns_port: false,
             ipv6: BTreeMap::new(),

@@ -7,6 +7,7 @@ pub(crate) mod affinity;
 pub mod autoscale;
 pub mod backup;
 pub mod docker_api;
+pub mod egress;
 pub(crate) mod gang;
 pub(crate) mod health;
 pub mod ingress;

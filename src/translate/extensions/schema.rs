@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Returns each key with its schema.
-pub(crate) fn keys() -> [(&'static str, &'static Value); 12] {
+pub(crate) fn keys() -> [(&'static str, &'static Value); 13] {
     [
         (affinity::KEY, &affinity::FORMAT.schema),
         (autoscale::KEY, &autoscale::FORMAT.schema),
         (backup::KEY, &backup::FORMAT.schema),
         (docker_api::KEY, &docker_api::FORMAT.schema),
+        (egress::KEY, &egress::FORMAT.schema),
         (gang::KEY, &gang::FORMAT.schema),
         (health::KEY, &health::FORMAT.schema),
         (ingress::KEY, &ingress::extension::FORMAT.schema),
@@ -30,13 +31,14 @@ pub(crate) fn schema() -> Value {
         json!({"additionalProperties": {"properties": names.iter().map(link).collect::<Value>()}})
     };
     let mut of_service = keys().map(|(key, _)| key).to_vec();
-    of_service.retain(|key| *key != standby::KEY);
+    of_service.retain(|key| ![egress::KEY, standby::KEY].contains(key));
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "muster's extension keys in a Compose file",
         "properties": {
             "services": section(&of_service),
             "jobs": section(&of_service),
+            "networks": section(&[egress::KEY]),
             "volumes": section(&[backup::KEY, standby::KEY]),
             update::KEY: {"$ref": format!("#/definitions/{}", update::KEY)},
         },

@@ -1,7 +1,7 @@
 //! Warns about misspelt or misplaced `x-` keys, which Compose accepts silently. Each key's own module validates its
 //! value.
 
-use super::{backup, schema, standby};
+use super::{backup, egress, schema, standby};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::nearest;
 use muster_compose::project::Project;
@@ -11,8 +11,11 @@ pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
     for (name, service) in &project.services {
         let path = format!("services.{name}");
         check_spelling(&path, service.other.keys(), notes);
-        if service.other.contains_key(standby::KEY) {
-            let (key, remedy) = (standby::KEY, "set it on a volume or a bind mount");
+        let misplaced = [
+            (egress::KEY, "set it on a network"),
+            (standby::KEY, "set it on a volume or a bind mount"),
+        ];
+        for (key, remedy) in misplaced.iter().filter(|(key, _)| service.other.contains_key(*key)) {
             notes.add(format!("{path}.{key}"), Verdict::Ignored, "it is set on a service", remedy);
         }
         for (index, mount) in service.volumes.iter().enumerate() {
@@ -33,6 +36,9 @@ pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
     for (name, job) in &project.jobs {
         let keys = job.as_object().into_iter().flat_map(|job| job.keys());
         check_spelling(&format!("jobs.{name}"), keys, notes);
+    }
+    for (name, network) in &project.networks {
+        check_spelling(&format!("networks.{name}"), network.other.keys(), notes);
     }
     for (name, volume) in &project.volumes {
         check_spelling(&format!("volumes.{name}"), volume.other.keys(), notes);

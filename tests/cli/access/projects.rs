@@ -170,11 +170,38 @@ volume size       0B       -
 replicas          2        1
 published ports   0        -
 sites             0        1
+egress            -        any
 ";
         let warning = "warning: `shop` exceeds its limit for replicas\n";
         check(&host.run("project show shop"), 0, table, warning);
         host.succeeds("run -d web");
         let jobs = host.run("job ls web-run").stdout;
         assert!(jobs.contains("fits within the project's limit of 1 replica"), "{jobs}");
+    });
+}
+
+#[test]
+fn first_deployer_restricts_egress_unless_an_operator_has_chosen() {
+    isolated(|| {
+        let host = cluster();
+        let is_restricted = |app: &str| {
+            let shown = host.succeeds(&format!("project show {app} --json")).stdout;
+            serde_json::from_str::<serde_json::Value>(&shown).unwrap()["egress"] == "internet"
+        };
+        host.succeeds("project grant blog anna viewer");
+        assert!(!is_restricted("blog"));
+        let granted = host.succeeds("project grant blog anna admin").stderr;
+        assert!(granted.contains("includes those that already run"), "{granted}");
+        assert!(granted.contains("`muster project limit blog --egress any`"), "{granted}");
+        host.succeeds("project revoke blog anna");
+        assert!(is_restricted("blog"), "the containers of a former member may still run");
+
+        host.succeeds("project limit shop --egress any");
+        let anna = member(&host, "anna", "admin");
+        assert!(!is_restricted("shop"));
+        anna.refuses("project limit shop --egress any", "concerns the whole cluster");
+
+        let created = host.succeeds("token create -p wiki").stderr;
+        assert!(is_restricted("wiki") && created.contains("--egress any"), "{created}");
     });
 }

@@ -18,12 +18,19 @@ use muster_model::{
 };
 
 impl Agent {
-    /// Returns the limits that a revision would exceed.
+    /// Returns the limits that a revision would exceed, or that a host cannot enforce.
     pub(crate) async fn exceeded_limits(
         &self,
         cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
+        if revision.networks.values().any(|network| !network.egress.is_any()) {
+            let requested = revision.clone();
+            let check = move |core: &Core| muster_views::egress::refusal(&core.view(), &requested);
+            if let Some(refusal) = cluster.core.query(check).await? {
+                return Ok(vec![refusal]);
+            }
+        }
         let app = revision.app.clone();
         let quota = cluster.core.query(move |core| Quota::of(core.state(), &app)).await?;
         let Some(quota) = quota else { return Ok(Vec::new()) };

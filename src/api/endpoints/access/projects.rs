@@ -12,7 +12,7 @@ use crate::client::{CLUSTER_TIMEOUT, Client, ClientError};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
 use crate::{Advice, NameRequest, Principal, StoredChanged};
-use muster_model::{AppName, ProjectAmounts, ProjectResource, ProjectRole};
+use muster_model::{AppName, Egress, ProjectAmounts, ProjectResource, ProjectRole};
 
 endpoints! {
     /// Roles and limits of projects.
@@ -42,6 +42,12 @@ endpoints! {
         ) -> ProjectChanged, unsupported: "manage projects" {
             POST "/v1/projects/{app}/limits", Change, timeout: CLUSTER_TIMEOUT;
         }
+        /// Sets what the containers of a project may reach, and stores it durably on min(2, live) hosts.
+        fn set_egress(
+            principal: &Principal, app: &AppName, request: SetEgress
+        ) -> ProjectChanged, unsupported: "restrict egress" {
+            POST "/v1/projects/{app}/egress", Change, timeout: CLUSTER_TIMEOUT;
+        }
     }
 
     routes {
@@ -63,6 +69,9 @@ pub struct ProjectView {
     pub limits: ProjectAmounts,
     /// What counts against them; null means not measured.
     pub usage: ProjectAmounts,
+    /// What its containers may reach outside the cluster; null from an older agent.
+    #[serde(default)]
+    pub egress: Option<Egress>,
 }
 
 /// `muster project grant`.
@@ -82,6 +91,13 @@ pub struct SetLimits {
     pub set: ProjectAmounts,
     /// Limits to remove.
     pub remove: Vec<ProjectResource>,
+}
+
+/// `muster project limit --egress`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SetEgress {
+    /// What the containers of the project may reach outside the cluster.
+    pub egress: Egress,
 }
 
 /// Response to a change of a project.
