@@ -12,7 +12,7 @@ use super::handle::Agent;
 use super::hosts;
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
-use crate::access::{operators, tokens};
+use crate::access::{operators, tokens, viewers};
 use crate::hosts::setup;
 use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
@@ -21,8 +21,9 @@ use muster_api::{
     LeaveResponse, LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved,
     OperatorRequest, OperatorToken, OperatorView, OutdatedImages, PeerReport, PlanPreview,
     PlanQuery, Prediction, Principal, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest,
-    RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView, SetWitness, Status,
-    SubmitRequest, Submitted, Token, TokenRequest, WitnessView,
+    RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionReader, RevisionView, SetWitness,
+    Status, StoredChanged, SubmitRequest, Submitted, Token, TokenRequest, ViewerSettings,
+    WitnessView,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
@@ -37,7 +38,22 @@ impl Backend for Agent {
     }
 
     async fn init(&self, request: InitRequest) -> Result<Status, ApiError> {
-        self.enter_cluster("init", setup::init(self, request), Duration::ZERO).await
+        let status = self.enter_cluster("init", setup::init(self, request), Duration::ZERO).await?;
+        viewers::store(self, ViewerSettings::default()).await.map(|_| status)
+    }
+
+    async fn viewer_settings(&self) -> Result<ViewerSettings, ApiError> {
+        self.cluster()?.core.query(|core| viewers::settings(core.state())).await
+    }
+
+    async fn set_viewer_settings(
+        &self,
+        principal: &Principal,
+        settings: ViewerSettings,
+    ) -> Result<StoredChanged, ApiError> {
+        let value = if settings.show_variables { "show" } else { "hide" };
+        let result = viewers::store(self, settings).await;
+        self.audited(principal, format!("operator viewers --variables {value}"), result).await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<Status, ApiError> {
@@ -279,6 +295,30 @@ impl Backend for Agent {
         self.cluster()?.core.query(move |core| history::history(core, &app)).await?
     }
 
+    async fn history_for(
+        &self,
+        reader: RevisionReader,
+        app: &AppName,
+    ) -> Result<Vec<RevisionView>, ApiError> {
+        let app = app.clone();
+        self.cluster()?
+            .core
+            .on_snapshot(move |core| history::history_for(&reader, core, &app))
+            .await?
+    }
+
+    async fn diff_for(
+        &self,
+        reader: RevisionReader,
+        app: &AppName,
+        from: &str,
+        to: &str,
+    ) -> Result<Vec<Difference>, ApiError> {
+        let (from, to) = (self.revision_at(app, from).await?, self.revision_at(app, to).await?);
+        let compare = move |_: &Core| history::differences_for(&reader, Some(&from), &to);
+        self.cluster()?.core.on_snapshot(compare).await
+    }
+
     async fn revision_at(&self, app: &AppName, which: &str) -> Result<SealedRevision, ApiError> {
         let (app, which) = (app.clone(), which.to_owned());
         let query = move |core: &Core| history::find(core.state(), &app, &which).cloned();
@@ -306,15 +346,22 @@ impl Backend for Agent {
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
-        self.handle_plan(&*self.cluster()?, principal, revision, query).await
+        let (cluster, me) = (self.cluster()?, principal.me(self).await?);
+        let plan = |revision| self.handle_plan(&cluster, principal, revision, query);
+        me.plan_with(self, revision, plan).await
     }
 
     async fn submit(
         &self,
         principal: &Principal,
-        request: SubmitRequest,
+        mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        self.handle_submit(&*self.cluster()?, principal, request).await
+        let (me, app) = (principal.me(self).await?, request.revision.app.clone());
+        if let Some(expected) = request.expected.take() {
+            request.expected = Some(me.real_id(self, &app, expected).await);
+        }
+        let submitted = self.handle_submit(&*self.cluster()?, principal, request).await?;
+        Ok(me.redact_submitted(&app, submitted))
     }
 
     async fn logs(

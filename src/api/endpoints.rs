@@ -26,6 +26,7 @@ pub use self::access::dashboard::*;
 pub use self::access::operators::*;
 pub use self::access::projects::*;
 pub use self::access::tokens::*;
+pub use self::access::viewers::*;
 pub use self::adoption::*;
 pub use self::apps::actions::*;
 pub use self::apps::changes::*;

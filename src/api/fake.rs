@@ -345,6 +345,14 @@ impl Backend for FakeBackend {
         self.history_views(app)
     }
 
+    async fn history_for(
+        &self,
+        _: crate::RevisionReader,
+        app: &AppName,
+    ) -> Result<Vec<RevisionView>, ApiError> {
+        self.history_views(app)
+    }
+
     async fn revision_at(&self, app: &AppName, which: &str) -> Result<SealedRevision, ApiError> {
         self.find_revision(app, which)
     }

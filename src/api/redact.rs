@@ -1,27 +1,35 @@
-//! Hides secrets from viewers, and whatever would let them test a guess. They can see everything else, including
-//! environment variables. [`credentials`] has the secrets in sites. The filters for single responses are
-//! next to their endpoints.
-//!
-//! The id of a revision is the hash of its content, so viewers get an alias that only depends on the sequence number.
+//! Hides secrets from viewers, and whatever would let them test a guess. Hides from members the values of the cluster
+//! that their app no longer has. [`reader`] combines both. The filters for single responses are next to their endpoints.
 
 pub(crate) mod credentials;
+mod fields;
+pub(crate) mod grant;
+pub(crate) mod ids;
+pub(crate) mod options;
+pub(crate) mod reader;
+mod submits;
 
 use std::collections::BTreeMap;
 
+pub(crate) use self::ids::{alias, has_aliases};
 use crate::Permissions;
 use muster_model::{
-    AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId,
-    SealedRevision, ServiceName, is_stored_id, sha256_hex,
+    AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, SealedRevision,
+    ServiceName, is_stored_id,
 };
 
 /// Stands for a hidden text.
 pub(super) const REDACTED: &str = "(secret)";
 
 impl Permissions {
-    /// Returns a revision as the client may see it. For viewers, fields that only newer versions know are removed too,
-    /// as they might contain secrets.
+    /// Returns a revision without anything that may be hidden from the client if it is a viewer. Fields that only newer
+    /// versions know are removed too, as they might contain secrets.
     pub fn redact(&self, revision: SealedRevision) -> SealedRevision {
-        if are_hidden_from(self, &revision.app) { redacted(&revision).into() } else { revision }
+        if are_hidden_from(self, &revision.app) {
+            redacted(&revision, true).into()
+        } else {
+            revision
+        }
     }
 }
 
@@ -30,13 +38,11 @@ pub(super) fn are_hidden_from(me: &Permissions, app: &AppName) -> bool {
     !me.has(app, ProjectRole::Deployer)
 }
 
-pub(super) fn alias(app: &AppName, sequence: u64) -> RevisionId {
-    RevisionId::new(sha256_hex(format!("{app} {sequence}").as_bytes()))
-}
-
-fn redacted(revision: &Revision) -> Revision {
+fn redacted(revision: &Revision, hides_variables: bool) -> Revision {
     let mut revision = revision.clone();
-    revision.parents.fill(alias(&revision.app, revision.sequence.saturating_sub(1)));
+    let parent = ids::parent_alias(&revision);
+    ids::contained(&mut revision).for_each(|id| id.clone_from(&parent));
+    fields::hide(&mut revision, hides_variables);
     for (_, deployment) in deployments(&mut revision) {
         deployment.routes = deployment.routes.iter().map(credentials::redacted_route).collect();
         deployment.middlewares.clear();
@@ -58,12 +64,13 @@ fn redact_container(container: &mut ContainerSpec) {
 }
 
 /// Returns the revision to plan for a viewer. Its secrets are discarded, and those of the current revision take their
-/// places, so the plan is the same for every guess.
+/// places, so the plan is the same for every guess. [`Permissions::plan_with`] does the same for variables.
 pub(super) fn without_guesses(
     requested: &Revision,
     current: Option<&SealedRevision>,
 ) -> SealedRevision {
-    let mut revision = redacted(requested);
+    let mut revision = redacted(requested, false);
+    fields::replace_guesses(&mut revision, current.map(|current| &**current), false);
     for (name, deployment) in deployments(&mut revision) {
         let Some(known) = current.and_then(|current| current.deployment(name)) else { continue };
         for (route, known) in deployment.routes.iter_mut().zip(&known.routes) {
@@ -111,42 +118,4 @@ fn deployments(revision: &mut Revision) -> impl Iterator<Item = (&ServiceName, &
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use muster_model::testing::{deployment, revision};
-
-    /// Returns a revision with this token in every place for secrets.
-    fn with_token(token: &str) -> Revision {
-        let mut web = deployment("web", 1);
-        let file = json!({"target": "/key", "content": token, "mode": 0, "secret": true});
-        web.container.files.push(serde_json::from_value(file).unwrap());
-        web.container.labels.insert("caddy.basic_auth.anna".to_owned(), token.to_owned());
-        web.container.secret_variables.values.insert("db.env/KEY".to_owned(), token.to_owned());
-        web.container.secret_variables.files.insert("/key".to_owned(), token.to_owned());
-        let step = json!({"container": web.container});
-        web.container.hooks.pre_start.push(serde_json::from_value(step).unwrap());
-        let route = json!({"hosts": ["a.test"], "filters": {
-            "users": [format!("anna:{token}")],
-            "forward_auth": {"address": format!("https://a:{token}@auth.test/{token}")},
-            "request_headers": {"Authorization": token},
-            "response_headers": {"Set-Cookie": token},
-        }});
-        web.routes.push(serde_json::from_value(route).unwrap());
-        Revision { parents: vec![token.into()], ..revision(2, &[("web", web)]) }
-    }
-
-    #[test]
-    fn redacted_revision_does_not_depend_on_secrets() {
-        assert_eq!(redacted(&with_token("right")), redacted(&with_token("wrong")));
-    }
-
-    #[test]
-    fn guessed_secret_is_replaced_or_dropped() {
-        let (current, guess) = (SealedRevision::new(with_token("right")), with_token("wrong"));
-        assert_eq!(without_guesses(&guess, Some(&current)).deployments, current.deployments);
-        // Replicas of older revisions may still have it.
-        assert!(!without_guesses(&guess, None).text().contains("wrong"));
-    }
-}
+mod tests;

@@ -3,4 +3,5 @@
 pub mod access;
 pub mod archive;
 pub mod container;
+pub mod masks;
 pub mod previous;

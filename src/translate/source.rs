@@ -183,6 +183,38 @@ fn used_variables(project: &Project, translation: &Translation) -> BTreeSet<Stri
     used.into_iter().chain(SETTINGS.map(str::to_owned)).collect()
 }
 
+/// Removes the shell variables that only reach those lines of env files that a member does not get.
+pub fn reduce_variables(source: &mut AppSource, member: &str) {
+    let (mut whole, mut shared, mut withheld) = (String::new(), String::new(), String::new());
+    for file in source.files.values() {
+        let content = BASE64.decode(file.content.as_bytes()).unwrap_or_default();
+        let content = String::from_utf8_lossy(&content);
+        match file.shared_with(member) {
+            Some(text) => {
+                shared.extend([text, "\n"]);
+                withheld.extend([&content, "\n"]);
+            }
+            None => whole.extend(content.lines().flat_map(|line| [without_comment(line), "\n"])),
+        }
+    }
+    let (used, indirect) = (words(&whole), words(&withheld));
+    source.variables.retain(|name, value| {
+        let name = name.as_str();
+        // The reduced files have the values instead of the references.
+        let is_shared = || !value.is_empty() && shared.contains(value.as_str());
+        !indirect.contains(name) || used.contains(name) || SETTINGS.contains(&name) || is_shared()
+    });
+}
+
+fn without_comment(line: &str) -> &str {
+    let starts = |(at, _): &(usize, &str)| *at == 0 || line[..*at].ends_with([' ', '\t']);
+    line.match_indices('#').find(starts).map_or(line, |(at, _)| &line[..at])
+}
+
+fn words(text: &str) -> BTreeSet<&str> {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').collect()
+}
+
 /// Returns the options that a source was loaded with.
 pub fn options(app: &AppName, source: &AppSource) -> LoadOptions {
     let home = source.home.clone().map(|home| ("HOME".to_owned(), home));

@@ -1,9 +1,12 @@
 //! Revision history of an app, and the differences between revisions. Pure.
 
+mod readable;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+pub use self::readable::{differences_for, history_for};
 use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
 use muster_logic::core::Core;
 use muster_logic::state::State;
@@ -24,6 +27,14 @@ const ID_DIGITS_MIN: usize = 4;
 ///
 /// If the app does not exist.
 pub fn history(core: &Core, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
+    history_with(core, app, differences)
+}
+
+fn history_with(
+    core: &Core,
+    app: &AppName,
+    differences: impl Fn(Option<&SealedRevision>, &SealedRevision) -> Vec<Difference>,
+) -> Result<Vec<RevisionView>, ApiError> {
     let state = core.state();
     let winner = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let plan = state.plan(app);
@@ -141,8 +152,12 @@ fn differs(one: &SealedRevision, other: &SealedRevision) -> bool {
 
 /// Returns the differences by service and key. For secrets, only shows that they differ.
 pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Difference> {
-    let from: Option<&Revision> = from.map(|from| &**from);
-    let mut all = from.map(|from| app_differences(from, to)).unwrap_or_default();
+    compare(from.map(|from| &**from), to)
+}
+
+fn compare(from: Option<&Revision>, to: &Revision) -> Vec<Difference> {
+    let mut all =
+        from.map(|from| diff_keys(None, &properties(from), &properties(to))).unwrap_or_default();
     let before = from.into_iter().flat_map(Revision::all_deployments).map(|(name, _)| name);
     let names: BTreeSet<&ServiceName> =
         before.chain(to.all_deployments().map(|(name, _)| name)).collect();
@@ -159,19 +174,16 @@ pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Di
     all
 }
 
-/// Returns the differences that belong to no service.
-fn app_differences(from: &Revision, to: &Revision) -> Vec<Difference> {
-    let properties = |revision: &Revision| {
-        let intent = match revision.intent {
-            Intent::Run => "run",
-            Intent::Remove => "remove",
-            Intent::RemoveWithVolumes => "remove with volumes",
-        };
-        let mut properties = objects(revision);
-        properties.insert("intent".to_owned(), intent.to_owned());
-        properties
+/// Returns the keys and values that belong to no service.
+fn properties(revision: &Revision) -> KeyValues {
+    let intent = match revision.intent {
+        Intent::Run => "run",
+        Intent::Remove => "remove",
+        Intent::RemoveWithVolumes => "remove with volumes",
     };
-    diff_keys(None, &properties(from), &properties(to))
+    let mut properties = objects(revision);
+    properties.insert("intent".to_owned(), intent.to_owned());
+    properties
 }
 
 /// Returns the networks, volumes and triggers of jobs as keys and values.
@@ -341,7 +353,9 @@ fn shorten(file: &mut Value) {
     let is_secret = file["secret"] == Value::Bool(true);
     let content = file["content"].as_str().unwrap_or_default();
     let hash = sha256_hex(content.as_bytes());
-    let message = match is_secret {
+    // Stored files are never empty, unless they are withheld from a member.
+    let is_withheld = content.is_empty() && file["external"].is_string();
+    let message = match is_secret || is_withheld {
         true => format!("{SECRET_MARKER}{hash}"),
         false => format!("(content {})", &hash[..12]),
     };
@@ -380,95 +394,4 @@ fn flatten(path: String, value: &Value, into: &mut KeyValues) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use muster_logic::testing::{app, deployment, host, revision};
-    use muster_model::{FileSpec, Held, Hold, Protocol, PublishedPort, Replicas};
-
-    fn state(revisions: &[Revision]) -> State {
-        let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
-        for revision in revisions {
-            state.add_revision(revision.clone());
-        }
-        state
-    }
-
-    #[test]
-    fn diff_shows_a_range_of_ports_as_one_key() {
-        let mut turn = deployment("turn", 1);
-        let before = revision(1, &[("turn", turn.clone())]).into();
-        turn.ports.extend((5000..6000).map(|port| PublishedPort {
-            host_ip: None,
-            published: port,
-            target: port + 1,
-            protocol: Protocol::Udp,
-            mode: PortMode::Ingress,
-        }));
-        let all = differences(Some(&before), &revision(2, &[("turn", turn)]).into());
-        let all = Vec::from_iter(all.iter().map(|it| (it.key.as_str(), it.after.as_deref())));
-        assert_eq!(all, [("ports.5000-5999/udp", Some("5001-6000"))]);
-    }
-
-    #[test]
-    fn diff_lists_services_and_keys_and_redacts_secrets() {
-        let mut web = deployment("web:1", 2);
-        web.container.environment.insert("A".to_owned(), "1".to_owned());
-        let secret = |content: &str| FileSpec {
-            target: "/run/secrets/key".to_owned(),
-            content: content.to_owned(),
-            uid: 0,
-            gid: 0,
-            mode: 0o400,
-            secret: true,
-            external: None,
-            mount: None,
-        };
-        web.container.files.push(secret("b25l"));
-        let mut new = web.clone();
-        new.container.image = "web:2".to_owned();
-        new.container.environment.insert("A".to_owned(), "2".to_owned());
-        new.container.files = vec![secret("dHdv")];
-        new.replicas = Replicas::Count(3);
-        let old = SealedRevision::new(revision(1, &[("web", web), ("db", deployment("db:1", 1))]));
-        let new = SealedRevision::new(revision(2, &[("web", new), ("mail", deployment("m:1", 1))]));
-        let changes: Vec<String> = differences(Some(&old), &new)
-            .into_iter()
-            .map(|Difference { service, key, before, after }| {
-                let service = service.map(|service| service.to_string()).unwrap_or_default();
-                let [before, after] = [before, after].map(|value| value.unwrap_or("-".to_owned()));
-                format!("{service} {key} {before} {after}")
-            })
-            .collect();
-        let expected = [
-            "db  db:1 -",
-            "mail  - m:1",
-            "web environment.A 1 2",
-            "web files./run/secrets/key.content (secret) (secret)",
-            "web image web:1 web:2",
-            "web replicas.count 2 3",
-        ];
-        assert_eq!(changes, expected);
-    }
-
-    #[test]
-    fn revision_is_found_by_number_or_id() {
-        let with = |n: u64, image: &str| revision(n, &[("web", deployment(image, 1))]);
-        let mut state = state(&[with(1, "a"), with(2, "b"), with(3, "b")]);
-        let sequence = |which: &str| find(&state, &app(), which).map(|found| found.sequence);
-        assert_eq!(sequence("2"), Ok(2));
-        let id = SealedRevision::new(with(1, "a")).id().clone();
-        assert_eq!(sequence(id.as_str()), Ok(1));
-        assert_eq!(sequence(&id.as_str()[..12]), Ok(1));
-        // The third revision is the same as the second.
-        assert_eq!(sequence(PREVIOUS), Ok(1));
-        let mut stopped = with(4, "b");
-        let web = stopped.deployments.get_mut(&"web".into()).unwrap();
-        web.held = Some(Hold { state: Held::Stopped, timeout: None });
-        state.add_revision(stopped);
-        let sequence = |which: &str| find(&state, &app(), which).map(|found| found.sequence);
-        assert_eq!(sequence(PREVIOUS), Ok(1), "`stop` does not create another version");
-        for none in ["9", "zzzz", "", "abc"] {
-            assert_eq!(sequence(none).unwrap_err().kind, ErrorKind::NotFound, "{none}");
-        }
-    }
-}
+mod tests;

@@ -1,7 +1,9 @@
 //! The files that an app was deployed from: which ones a submit stores, and which ones a client gets.
 
 use crate::history;
-use muster_api::{Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest};
+use muster_api::{
+    Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest, ValueGrant,
+};
 use muster_logic::state::State;
 use muster_model::{AppName, AppSource, Intent};
 
@@ -21,7 +23,9 @@ pub fn view(state: &State, app: &AppName, which: &str) -> Result<SourceView, Api
     }
     let stored = state.source_of(revision).filter(|(_, source)| !source.files.is_empty());
     let view = stored.and_then(|(sequence, source)| {
-        Some(SourceView::new(revision.id().clone(), sequence, source.with_contents(revision)?))
+        // A member could store the hash of a guess, and get the cluster's file for it.
+        let source = source.with_contents(&ValueGrant::default().restrict(revision))?;
+        Some(SourceView::new(revision.id().clone(), sequence, source))
     });
     view.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,

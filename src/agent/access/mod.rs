@@ -5,3 +5,4 @@ pub(crate) mod dashboard;
 pub(crate) mod operators;
 pub(crate) mod projects;
 pub(crate) mod tokens;
+pub(crate) mod viewers;

@@ -148,9 +148,7 @@ impl Executor {
             let revision = core.state().winner(&found.replica.app);
             let is_run =
                 revision.is_some_and(|revision| is_run_name(revision, &found.replica.service));
-            (!is_run).then(|| {
-                (found.clone(), Masks::of(core.state(), [found.replica.app.clone()].into()))
-            })
+            (!is_run).then(|| (found.clone(), Masks::of(core, [found.replica.app.clone()].into())))
         };
         if let Ok(Some((container, masks))) = core.query(find).await {
             self.archive

@@ -64,7 +64,9 @@ async fn check(engine: &dyn Engine, probe: Probe) -> ProbeResult {
             let request = http::status(&get, tls);
             let code =
                 timeout(limit, request).await.unwrap_or_else(|_| Err(timeout_message(limit)));
-            let describe = |why: String| format!("GET {} on port {port}: {why}", get.path);
+            // Viewers read this, and the query may have a token.
+            let path = get.path.split('?').next().unwrap_or_default();
+            let describe = |why: String| format!("GET {path} on port {port}: {why}");
             match code {
                 Ok(code) if (status.0..=status.1).contains(&code) => Ok(()),
                 Ok(code) => Err(describe(format!("status {code}"))),

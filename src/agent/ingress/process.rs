@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -176,7 +176,7 @@ impl Process {
     }
 
     fn write_log(&mut self) -> io::Result<()> {
-        let log = File::options().create(true).append(true).open(self.folder.join(LOG))?;
+        let log = open_log(&self.folder)?;
         self.request(&ControlCommand::Log, &[log.as_fd()])?;
         Ok(())
     }
@@ -201,6 +201,15 @@ impl Process {
             _ = fs::remove_file(self.folder.join(CONTROL_SOCKET));
         }
     }
+}
+
+/// Opens the access log for appending. Only the agent's user may read it, because URLs can contain tokens.
+fn open_log(folder: &Path) -> io::Result<File> {
+    // Older versions let everybody read them.
+    for path in logs(folder).iter().filter(|path| path.exists()) {
+        fs::set_permissions(path, Permissions::from_mode(0o600))?;
+    }
+    File::options().create(true).append(true).mode(0o600).open(folder.join(LOG))
 }
 
 /// Returns the counters of the running process, or `None` if there is none.

@@ -189,7 +189,7 @@ impl Follower {
         if apps.is_empty() {
             return true;
         }
-        let found = self.core.query(move |core| Masks::of(core.state(), apps)).await;
+        let found = self.core.query(move |core| Masks::of(core, apps)).await;
         found.map(|found| self.masks.send_modify(|masks| masks.update(found))).is_ok()
     }
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use crate::redact::{alias, are_hidden_from};
+use crate::redact::{alias, has_aliases};
 use crate::{Permissions, RolloutView, ScalingView, SnapshotStatus};
 use muster_model::{
     AppName, Health, Held, HostId, Intent, NetworkName, Past, Phase, PublishedPort, ReplicaId,
@@ -190,7 +190,7 @@ async fn app(cx: RequestContext, Path(app): Path<String>) -> Response {
 }
 
 fn redact_summary(me: &Permissions, summary: &mut AppSummary) {
-    if are_hidden_from(me, &summary.app) {
+    if has_aliases(me) {
         summary.revision = alias(&summary.app, summary.sequence);
         summary.conflicts.fill(summary.revision.clone());
     }

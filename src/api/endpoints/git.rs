@@ -2,6 +2,7 @@
 
 mod checkout;
 mod monorepos;
+mod redact;
 mod webhooks;
 
 use std::collections::BTreeMap;
@@ -16,12 +17,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::checkout::*;
 pub use self::monorepos::*;
+use self::redact::redact_git;
 pub use self::webhooks::*;
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
-use crate::redact::{alias, are_hidden_from, credentials};
-use crate::{Change, NameRequest, Permissions, Principal, StoredChanged};
+use crate::{Change, NameRequest, Principal, StoredChanged};
 use muster_model::{AppName, RevisionId};
 
 /// Timeout for fetching and planning a commit. The agent's own limits are shorter.
@@ -312,23 +313,33 @@ pub fn short_commit(commit: &str) -> &str {
 }
 
 async fn git_sources(cx: RequestContext) -> Response {
-    json(cx.backend.git_sources().await.map(|mut all| {
+    let all = async {
+        let mut all = cx.backend.git_sources().await?;
         all.retain(|git| cx.permissions.sees(&git.app));
-        all.iter_mut().for_each(|git| redact_git(&cx.permissions, git));
-        all
-    }))
+        for git in &mut all {
+            redact_git(&cx, git).await;
+        }
+        Ok(all)
+    };
+    json(all.await)
 }
 
 async fn git_source(cx: RequestContext, Path(app): Path<String>) -> Response {
-    json(cx.backend.git_source(&AppName::new(app)).await.map(|mut view| {
-        redact_git(&cx.permissions, &mut view);
-        view
-    }))
+    let view = async {
+        let mut view = cx.backend.git_source(&AppName::new(app)).await?;
+        redact_git(&cx, &mut view).await;
+        Ok(view)
+    };
+    json(view.await)
 }
 
 async fn plan_confined(cx: RequestContext, body: Body) -> Response {
-    with_body(body, async |request| cx.backend.plan_git(&cx.principal, confined(request)).await)
-        .await
+    with_body(body, async |request| {
+        let mut preview = cx.backend.plan_git(&cx.principal, confined(request)).await?;
+        redact::redact_plan(&cx, &mut preview.plan).await;
+        Ok(preview)
+    })
+    .await
 }
 
 async fn set_confined(cx: RequestContext, body: Body) -> Response {
@@ -350,23 +361,6 @@ fn source_path(request: &GitRequest, verb: &str) -> String {
 
 fn confined(request: GitRequest) -> GitRequest {
     GitRequest { confined: true, ..request }
-}
-
-/// Drift, notes and errors quote the settings of the app.
-fn redact_git(me: &Permissions, view: &mut GitView) {
-    if !are_hidden_from(me, &view.app) {
-        return;
-    }
-    view.revision = view.sequence.map(|sequence| alias(&view.app, sequence));
-    let plan_notes = view.pending_plan.iter_mut().flat_map(|plan| &mut plan.notes);
-    for text in
-        view.drift.iter_mut().chain(&mut view.notes).chain(plan_notes).chain(&mut view.error)
-    {
-        *text = credentials::redacted_message(text);
-    }
-    if let Some(from) = view.pending_plan.as_mut().and_then(|plan| plan.from.as_mut()) {
-        *from = alias(&view.app, view.sequence.unwrap_or_default());
-    }
 }
 
 impl Client {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::REDACTED;
+use super::options::without_url_credentials;
 use muster_model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
 
 /// Fields of a route that viewers see, besides `filters`.
@@ -110,10 +111,11 @@ pub(crate) fn is_in_setting(key: &str, value: &str) -> bool {
 /// Returns the first line of a message, since the others are excerpts of files. Cuts it after the name of a setting
 /// that can have credentials.
 pub(crate) fn redacted_message(text: &str) -> String {
-    let line = text.lines().next().unwrap_or_default();
-    let settings = ["routes.", "middlewares.", "labels", "x-ingress", "traefik.", "caddy"];
-    let Some(start) = settings.iter().filter_map(|word| line.find(word)).min() else {
-        return line.to_owned();
+    let line = without_url_credentials(text.lines().next().unwrap_or_default());
+    let settings =
+        "routes. middlewares. labels x-ingress traefik. caddy driver logging environment x-health";
+    let Some(start) = settings.split(' ').filter_map(|word| line.find(word)).min() else {
+        return line;
     };
     let end = line[start..].find([' ', '=']).map_or(line.len(), |length| start + length);
     format!("{} {REDACTED}", &line[..end])
@@ -165,6 +167,11 @@ mod tests {
         for (text, expected) in [
             ("web: replicas.count 1 -> 2", "web: replicas.count 1 -> 2"),
             ("web: routes.0.filters.users a:x -> a:y", "web: routes.0.filters.users (secret)"),
+            (
+                "volume `a` with the driver `local` and {o: key}",
+                "volume `a` with the driver (secret)",
+            ),
+            ("cannot use `http://a.test/key`", "cannot use `http://a.test/(secret)`"),
             ("invalid YAML\n3 | users: [a:x", "invalid YAML"),
         ] {
             assert_eq!(redacted_message(text), expected);

@@ -245,7 +245,7 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> CliResu
     let mut lines = client.logs(&logs_query(&app, &name, false)).await?;
     while let Some(line) = lines.next().await {
         let line = line.map_err(ClientError::Refused)?;
-        context.printer.raw(&format!("{}\n", line.line))?;
+        context.printer.output(&format!("{}\n", line.line))?;
     }
     Ok(Outcome::Done)
 }

@@ -6,7 +6,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
-use muster_api::{OperatorRequest, OperatorView, RemoveOperatorRequest};
+use muster_api::{OperatorRequest, OperatorView, RemoveOperatorRequest, ViewerSettings};
 use muster_model::Role;
 
 /// Manage people who work from their own machines
@@ -41,6 +41,23 @@ enum OperatorCommand {
         /// Name, or id of the key
         operator: String,
     },
+    /// Show or change whether viewers see the values of environment variables
+    ///
+    /// This applies to the viewers of the cluster and of all projects, also in the dashboard. New clusters hide the
+    /// values. Viewers never see secrets.
+    Viewers {
+        /// Show or hide the values
+        #[arg(long, value_enum, value_name = "CHOICE")]
+        variables: Option<Visibility>,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Visibility {
+    /// Viewers see names and values
+    Show,
+    /// Viewers only see names
+    Hide,
 }
 
 /// A role, on the command line.
@@ -71,7 +88,27 @@ pub(crate) async fn run(args: OperatorArgs, context: &Context) -> CliResult {
         }
         OperatorCommand::Ls => list(context).await,
         OperatorCommand::Rm { operator } => remove(operator, context).await,
+        OperatorCommand::Viewers { variables } => viewers(variables, context).await,
     }
+}
+
+async fn viewers(variables: Option<Visibility>, context: &Context) -> CliResult {
+    let client = context.client();
+    let settings = match variables {
+        Some(variables) => {
+            let settings = ViewerSettings { show_variables: variables == Visibility::Show };
+            client.set_viewer_settings(&settings).await.map(|_| settings)?
+        }
+        None => client.viewer_settings().await?,
+    };
+    if context.json {
+        return context.finish_with_json(&settings);
+    }
+    context.printer.data(match settings.show_variables {
+        true => "viewers see the values of environment variables",
+        false => "viewers only see the names of environment variables",
+    })?;
+    Ok(Outcome::Done)
 }
 
 async fn create(name: String, role: Role, ttl: Duration, context: &Context) -> CliResult {

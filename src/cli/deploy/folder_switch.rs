@@ -288,6 +288,8 @@ fn changed_driver_options(old: &Revision, new: &Revision) -> Vec<Switch> {
     };
     let changed = new.volumes.values().filter(|spec| {
         let before = old.volumes.values().find(|it| it.name == spec.name);
+        // Viewers do not get all options.
+        let before = before.filter(|it| !it.driver_opts.values().any(|it| it.contains("(secret)")));
         before.is_some_and(|it| !it.external && !spec.external && settings(it) != settings(spec))
     });
     let switch = |VolumeSpec { name, .. }: &VolumeSpec| Switch {

@@ -217,7 +217,7 @@ async fn print_remaining(
 }
 
 fn print(context: &Context, line: &LogLine) -> Result<(), CliError> {
-    context.printer.raw(&format!("{}\n", line.line))
+    context.printer.output(&format!("{}\n", line.line))
 }
 
 fn report_waiting(context: &Context, run: &RunView, last_message: &mut String) {

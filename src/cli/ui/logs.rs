@@ -164,12 +164,12 @@ impl<'c> Output<'c> {
         let Some(line) = line else { return Ok(()) };
         self.has_printed = true;
         if self.access == Some(AccessForm::Json) {
-            return self.context.printer.raw(&format!("{}\n", line.line));
+            return self.context.printer.output(&format!("{}\n", line.line));
         }
         if self.context.json {
             return self.context.printer.json_line(&line);
         }
-        self.context.printer.raw(&format!("{}{}\n", self.prefixes.prefix(&line), line.line))
+        self.context.printer.output(&format!("{}{}\n", self.prefixes.prefix(&line), line.line))
     }
 }
 

@@ -10,6 +10,7 @@ use anstream::ColorChoice;
 use indicatif::{MultiProgress, ProgressDrawTarget};
 use serde::Serialize;
 
+pub(crate) use self::text::file;
 pub use self::text::{Paint, block, coloured, line, uncoloured};
 use super::console;
 use crate::errors::{CliError, Kind};
@@ -78,7 +79,12 @@ impl Printer {
         self.write(&text.split('\t').map(text::block).collect::<Vec<_>>().join("\t"))
     }
 
-    /// Writes the output of a program, including its control characters.
+    /// Writes the output of a container. A terminal only gets its colours, and no other control characters.
+    pub(crate) fn output(&self, text: &str) -> Result<(), CliError> {
+        if io::stdout().is_terminal() { self.raw(&text::output(text)) } else { self.raw(text) }
+    }
+
+    /// Writes a text with its control characters.
     ///
     /// # Errors
     ///

@@ -5,6 +5,7 @@ mod confined_git;
 mod deploy_tokens;
 pub(crate) mod operators;
 pub(crate) mod projects;
+mod reading;
 mod state_key;
 mod tokens;
 mod viewers;

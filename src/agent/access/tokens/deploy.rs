@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::dashboard::stored::Session;
 use crate::access::operators::{self, check_name};
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
@@ -38,6 +39,11 @@ pub(super) async fn create(
     principal: &Principal,
     DeployTokenRequest { app, name, ttl_seconds }: DeployTokenRequest,
 ) -> Result<IssuedDeployToken, ApiError> {
+    // The token would outlive the session.
+    if matches!(principal, Principal::Operator(caller) if Session::hash_of(caller).is_some()) {
+        return Err(forbidden("a browser session cannot create deploy tokens")
+            .hint("run `muster token create -p PROJECT` on the command line"));
+    }
     if !app.is_valid() {
         return Err(
             ApiError::user(format!("invalid project name `{app}`")).hint("use the name of the app")

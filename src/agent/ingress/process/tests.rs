@@ -76,3 +76,13 @@ fn problem_is_reported_until_resolved() {
     assert_eq!(process.apply(&wanted).unwrap(), [""; 0]);
     assert_eq!(received.try_iter().collect::<Vec<_>>(), [1, 0]);
 }
+
+#[test]
+fn access_logs_are_private() {
+    let folder = tempfile::tempdir().unwrap();
+    let [old, new] = logs(folder.path());
+    File::create(&old).unwrap().set_permissions(Permissions::from_mode(0o644)).unwrap();
+    open_log(folder.path()).unwrap();
+    let mode = |path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!([old, new].map(mode), [0o600; 2]);
+}

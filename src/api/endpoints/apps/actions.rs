@@ -18,8 +18,10 @@ use self::draft::{Draft, open_running, request};
 pub use self::problems::{FileProblem, ProblemSeverity};
 use crate::handler::RequestContext;
 use crate::handler::bodies::with_body;
+use crate::redact::ids::resolve;
 use crate::{
-    Action, ApiError, Backend, Change, ErrorKind, PlanPreview, PlanQuery, SubmitRequest, edits,
+    Action, ApiError, Backend, Change, ErrorKind, PlanPreview, PlanQuery, RevisionReader,
+    SubmitRequest, edits,
 };
 use muster_model::{AppName, Held, Hold, Intent, RevisionId, ServiceName};
 
@@ -179,7 +181,10 @@ impl AppAction {
                 request(revision, Some(&current), "scale")
             }
             Self::Rollback { revision } => {
-                let old = backend.revision_at(app, &revision).await?;
+                let which = resolve(&cx.permissions, backend, app, revision).await?;
+                let old = backend.revision_at(app, &which).await?;
+                // As from the command line, so that no check sees a value that the client may not read.
+                let old = RevisionReader::of(&cx.permissions, backend, app).await?.show(old);
                 let mut revision = edits::open(&old)?;
                 edits::start_all(&mut revision);
                 request(revision, None, &format!("rollback to {}", old.sequence)).retrying()

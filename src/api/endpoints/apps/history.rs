@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
-use crate::redact::{REDACTED, alias, are_hidden_from, credentials};
-use crate::{ApiError, Backend, ErrorKind, Permissions, RevisionSnapshot};
-use muster_model::{AppName, Intent, RevisionId, RolloutOrder, SealedRevision, ServiceName, Stage};
-
-/// Minimum number of digits by which users can name a revision.
-const ID_DIGITS_MIN: usize = 4;
+use crate::redact::ids::resolve;
+use crate::redact::reader::viewer_settings;
+use crate::redact::{REDACTED, alias, are_hidden_from, credentials, has_aliases};
+use crate::{ApiError, Permissions, RevisionReader, RevisionSnapshot};
+use muster_model::{
+    AppName, Intent, RevisionId, Role, RolloutOrder, SealedRevision, ServiceName, Stage,
+};
 
 endpoints! {
     impl Backend {
@@ -36,6 +37,12 @@ endpoints! {
         fn diff(app: &AppName, from: &str, to: &str) -> Vec<Difference> {
             GET "/v1/apps/{app}/diff/{from}/{to}", LookApp, timeout: LOCAL_TIMEOUT, handler: diff;
         }
+        /// Like `history`, with the changes that a viewer or member may read.
+        fn history_for(reader: RevisionReader, app: &AppName) -> Vec<RevisionView>, unsupported: "hide values" {}
+        /// Like `diff`, with the differences that a viewer or member may read.
+        fn diff_for(
+            reader: RevisionReader, app: &AppName, from: &str, to: &str
+        ) -> Vec<Difference>, unsupported: "hide values" {}
     }
 }
 
@@ -134,27 +141,39 @@ impl fmt::Display for Difference {
 }
 
 async fn revision(cx: RequestContext, Path(app): Path<String>) -> Response {
-    json(
-        cx.backend
-            .revision(&AppName::new(app))
-            .await
-            .map(|revision| cx.permissions.redact(revision)),
-    )
+    let revision = async {
+        let current = cx.backend.revision(&AppName::new(app)).await?;
+        let viewers = viewer_settings(&*cx.backend).await;
+        Ok(RevisionReader::new(&cx.permissions, &current, viewers).show(current))
+    };
+    json(revision.await)
 }
 
 async fn history(cx: RequestContext, Path(app): Path<String>) -> Response {
-    let app = AppName::new(app);
-    json(cx.backend.history(&app).await.map(|mut history| {
-        redact_history(&cx.permissions, &app, &mut history);
-        history
-    }))
+    let (app, me) = (AppName::new(app), &cx.permissions);
+    let history = async {
+        if me.role == Role::Operator {
+            return cx.backend.history(&app).await;
+        }
+        let reader = RevisionReader::of(me, &*cx.backend, &app).await?;
+        let mut history = cx.backend.history_for(reader, &app).await?;
+        for revision in &mut history {
+            if has_aliases(me) {
+                revision.revision = alias(&app, revision.sequence);
+            }
+            redact_sites(me, &app, &mut revision.changes);
+        }
+        Ok(history)
+    };
+    json(history.await)
 }
 
 async fn revision_at(cx: RequestContext, Path((app, which)): Path<(String, String)>) -> Response {
     let app = AppName::new(app);
     let revision = async {
         let which = resolve(&cx.permissions, &*cx.backend, &app, which).await?;
-        Ok(cx.permissions.redact(cx.backend.revision_at(&app, &which).await?))
+        let revision = cx.backend.revision_at(&app, &which).await?;
+        Ok(RevisionReader::of(&cx.permissions, &*cx.backend, &app).await?.show(revision))
     };
     json(revision.await)
 }
@@ -167,54 +186,33 @@ async fn diff(
     let differences = async {
         let from = resolve(&cx.permissions, &*cx.backend, &app, from).await?;
         let to = resolve(&cx.permissions, &*cx.backend, &app, to).await?;
-        let mut differences = cx.backend.diff(&app, &from, &to).await?;
-        redact_differences(&cx.permissions, &app, &mut differences);
-        Ok(differences)
+        readable_diff(&cx, &app, &from, &to).await
     };
     json(differences.await)
 }
 
-fn redact_history(me: &Permissions, app: &AppName, history: &mut [RevisionView]) {
-    for revision in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
-        revision.revision = alias(app, revision.sequence);
-        redact_differences(me, app, &mut revision.changes);
+/// Returns the differences that the client may read.
+pub(crate) async fn readable_diff(
+    cx: &RequestContext,
+    app: &AppName,
+    from: &str,
+    to: &str,
+) -> Result<Vec<Difference>, ApiError> {
+    if cx.permissions.role == Role::Operator {
+        return cx.backend.diff(app, from, to).await;
     }
+    let reader = RevisionReader::of(&cx.permissions, &*cx.backend, app).await?;
+    let mut differences = cx.backend.diff_for(reader, app, from, to).await?;
+    redact_sites(&cx.permissions, app, &mut differences);
+    Ok(differences)
 }
 
-/// The content of secret files is already hidden from everybody.
-fn redact_differences(me: &Permissions, app: &AppName, all: &mut [Difference]) {
+/// A redacted route has defaults in some hidden fields, which a difference would show as their values.
+fn redact_sites(me: &Permissions, app: &AppName, all: &mut [Difference]) {
     for Difference { key, before, after, .. } in all.iter_mut().filter(|_| are_hidden_from(me, app))
     {
         let values = before.iter_mut().chain(after);
         let hidden = values.filter(|value| credentials::is_in_setting(key, value));
         hidden.for_each(|value| REDACTED.clone_into(value));
     }
-}
-
-/// Returns the backend's name for the revision that a client calls `which`. Viewers cannot use the start of a real id,
-/// or they could find it digit by digit.
-///
-/// # Errors
-///
-/// If a viewer names a revision that does not exist.
-async fn resolve(
-    me: &Permissions,
-    backend: &dyn Backend,
-    app: &AppName,
-    which: String,
-) -> Result<String, ApiError> {
-    if !are_hidden_from(me, app) || which == "previous" {
-        return Ok(which);
-    }
-    let is_meant = |revision: &RevisionView| {
-        let alias = alias(app, revision.sequence);
-        which.parse() == Ok(revision.sequence)
-            || which.len() >= ID_DIGITS_MIN && alias.as_str().starts_with(&which)
-    };
-    let found = backend.history(app).await?.into_iter().find(is_meant);
-    found.map(|revision| revision.revision.to_string()).ok_or_else(|| ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("app `{app}` has no revision `{which}`"),
-        hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),
-    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
+use axum::extract::Path;
 use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,8 @@ use crate::Principal;
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, read_up_to, with_body};
+use crate::redact::are_hidden_from;
+use crate::redact::options::without_url_credentials;
 use muster_model::{AppName, Attended, Extras, ProjectRole, RunState, ServiceName};
 
 /// Maximum size of a request for a run in bytes. Its options become part of the plan, which every host stores.
@@ -21,7 +24,7 @@ endpoints! {
     pub trait Jobs {
         /// Returns every job of an app with its runs, and one-off runs of its services.
         fn jobs(app: &AppName) -> Vec<JobView> {
-            GET "/v1/apps/{app}/jobs", LookApp, timeout: LOCAL_TIMEOUT;
+            GET "/v1/apps/{app}/jobs", LookApp, timeout: LOCAL_TIMEOUT, handler: jobs;
         }
         /// Starts a run of a job, or a one-off container of a service. Returns once the coordinator has created it.
         fn start_run(principal: &Principal, request: StartRun) -> RunName {
@@ -156,6 +159,15 @@ pub struct RunName {
     pub name: ServiceName,
     /// Number of the run.
     pub run: u32,
+}
+
+async fn jobs(cx: RequestContext, Path(app): Path<AppName>) -> Response {
+    json(cx.backend.jobs(&app).await.map(|mut jobs| {
+        let hidden = jobs.iter_mut().filter(|_| are_hidden_from(&cx.permissions, &app));
+        let commands = hidden.flat_map(|job| &mut job.runs).flat_map(|run| &mut run.command);
+        commands.flatten().for_each(|word| *word = without_url_credentials(word));
+        jobs
+    }))
 }
 
 async fn start_run(cx: RequestContext, body: Body) -> Response {

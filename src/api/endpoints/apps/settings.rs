@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::handler::RequestContext;
 use crate::handler::bodies::json;
+use crate::redact::reader::viewer_settings;
 use crate::redact::{REDACTED, are_hidden_from};
 use muster_model::{AppName, ContainerSpec, MountSource, Revision, ServiceName};
 
 endpoints! {
     routes {
         /// Returns the image, variables and mounts of each service and job. Secret variables are only references, and
-        /// viewers get no values.
+        /// viewers only get values if `/v1/viewers` allows that.
         GET "/v1/apps/{app}/settings", LookApp, handler: settings, response: Json(Vec<ServiceSettings>);
     }
 }
@@ -45,8 +46,9 @@ pub struct MountView {
 }
 
 async fn settings(cx: RequestContext, Path(app): Path<String>) -> Response {
+    let viewers = viewer_settings(&*cx.backend).await;
     json(cx.backend.revision(&AppName::new(app)).await.map(|revision| {
-        let is_hidden = are_hidden_from(&cx.permissions, &revision.app);
+        let is_hidden = are_hidden_from(&cx.permissions, &revision.app) && !viewers.show_variables;
         let shown = |(name, value): (&String, &String)| {
             (name.clone(), if is_hidden { REDACTED } else { value }.to_owned())
         };

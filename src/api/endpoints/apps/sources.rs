@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::LOCAL_TIMEOUT;
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, with_body};
+use crate::redact::ids;
 use crate::{ApiError, Backend, short_commit};
 use muster_compose::inputs::{is_encrypted, write_variables};
 use muster_model::{AppName, AppSource, RevisionId, SourceFile, sha256_hex};
@@ -76,6 +77,7 @@ impl SourceView {
     /// Returns the view for a project member.
     pub(super) fn for_member(&self, name: &str) -> Self {
         let (mut source, mut read_only) = (self.source.clone(), self.read_only.clone());
+        muster_translate::source::reduce_variables(&mut source, name);
         for (path, file) in &mut source.files {
             if let Some(shared) = file.shared_with(name) {
                 file.content = BASE64.encode(shared.as_bytes());
@@ -119,10 +121,12 @@ pub(super) async fn check_not_from_git(
 async fn source(cx: RequestContext, Path((app, which)): Path<(String, String)>) -> Response {
     let app = AppName::new(app);
     let view = async {
-        if which == CURRENT_SOURCE {
-            check_not_from_git(&*cx.backend, &app).await?;
-        }
-        let view = cx.backend.source(&app, &which).await?;
+        let which = match which == CURRENT_SOURCE {
+            true => check_not_from_git(&*cx.backend, &app).await.map(|()| which)?,
+            false => ids::resolve(&cx.permissions, &*cx.backend, &app, which).await?,
+        };
+        let mut view = cx.backend.source(&app, &which).await?;
+        ids::hide(&cx.permissions, &*cx.backend, &app, &mut view.revision).await;
         Ok(cx.principal.member().map(|name| view.for_member(name)).unwrap_or(view))
     };
     json(view.await)

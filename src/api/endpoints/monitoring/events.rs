@@ -10,7 +10,7 @@ use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces, post_json};
 use crate::handler::RequestContext;
 use crate::handler::bodies::stream_with_body;
 use crate::handler::revocation::{Needed, while_allowed};
-use crate::redact::are_hidden_from;
+use crate::redact::has_aliases;
 use crate::wire::decode_items;
 use crate::{ApiError, FollowItem, Permissions};
 use muster_docker::BoxStream;
@@ -215,8 +215,7 @@ async fn events(cx: RequestContext, body: Body) -> Response {
 
 /// Removes the id from "app `shop` has revision 2 (ID): `up`". Other hosts write that text, also older ones.
 fn redact_event(me: &Permissions, event: &mut ClusterEvent) {
-    let is_hidden = event.app.as_ref().is_none_or(|app| are_hidden_from(me, app));
-    if is_hidden && event.kind == ClusterEventKind::RevisionTaken {
+    if has_aliases(me) && event.kind == ClusterEventKind::RevisionTaken {
         let (start, rest) = event.message.split_once(" (").unwrap_or((&event.message, ""));
         event.message = format!("{start}{}", rest.split_once(')').map_or("", |(_, end)| end));
     }

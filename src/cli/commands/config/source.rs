@@ -12,7 +12,7 @@ use crate::args::ProjectArgs;
 use crate::commands::host::ssh::shell_quote;
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
-use crate::ui::show;
+use crate::ui::{printer, show};
 use muster_api::SourceView;
 use muster_model::{AppName, AppSource, SourceFile, SourceKind};
 use muster_os::path::is_special_on_windows;
@@ -42,7 +42,14 @@ fn print(source: &AppSource, context: &Context) -> Result<(), CliError> {
     let files = source.files.iter().filter(|(_, file)| file.kind == SourceKind::Compose);
     let files: Vec<_> = files.collect();
     for (path, file) in &files {
-        let text = String::from_utf8_lossy(&content(path, file)?).into_owned();
+        let stored = String::from_utf8_lossy(&content(path, file)?).into_owned();
+        // An operator may be reviewing the file of a member, also through a pipe.
+        let (path, text) = (printer::line(path), printer::file(&stored));
+        if text != stored {
+            context.printer.warn(&format!(
+                "`{path}` has control characters, which are escaped here; get it unchanged with `-o FOLDER`"
+            ));
+        }
         match files.len() {
             1 => context.printer.raw(&text)?,
             _ => context.printer.raw(&format!("--- # {path}\n{}\n", text.trim_end()))?,

@@ -103,3 +103,17 @@ fn control_characters_are_escaped() {
     let hint = format!("a\nb\n  {} c", Paint::Cyan.on("hint:"));
     assert_eq!(text::message(&hint), "a\\nb\n  \u{1b}[36mhint:\u{1b}[0m c");
 }
+
+#[test]
+fn output_of_a_container_keeps_only_its_colours() {
+    for (sent, expected) in [
+        ("a\tb\r\n", "a\tb\r\n"),
+        ("\u{1b}[31m\u{1b}[Kred\u{1b}[0m\n", "\u{1b}[31mred\u{1b}[0m\n"),
+        ("\u{1b}[38;5;8mgrey\n", "\u{1b}[38;5;8mgrey\u{1b}[0m\n"),
+        ("\u{1b}[1;08mhidden\n", "\\x1b[1;08mhidden\n"),
+        ("\u{1b}[1A\rforged\u{9b}\n", "\\x1b[1A\\rforged\\x9b\n"),
+        ("\u{1b}]52;c;YQ==\u{7}\n", "\\x1b]52;c;YQ==\\x07\n"),
+    ] {
+        assert_eq!(text::output(sent), expected);
+    }
+}

@@ -100,6 +100,60 @@ pub fn block(text: &str) -> String {
     block
 }
 
+/// Escapes a file, except for its tabs and line breaks.
+pub(crate) fn file(text: &str) -> String {
+    let mut file = String::with_capacity(text.len());
+    let mut letters = text.chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\n' | '\t' => file.push(letter),
+            '\r' if letters.peek() == Some(&'\n') => file.push(letter),
+            _ => push_escaped(letter, &mut file),
+        }
+    }
+    file
+}
+
+/// Like [`file()`], but keeps the colours of a program until the end of the text.
+pub(super) fn output(text: &str) -> String {
+    let mut parts = text.split(ANSI_PREFIX);
+    let (mut output, mut is_coloured) = (file(parts.next().unwrap_or_default()), false);
+    for part in parts {
+        let (code, rest) = code(part);
+        match rest.split_at_checked(1) {
+            Some(("m", rest)) if !conceals(code) => {
+                is_coloured = !code.bytes().all(|byte| byte == b'0');
+                output.extend([ANSI_PREFIX, code, "m", &file(rest)]);
+            }
+            // Erases the rest of the line, which is empty.
+            Some(("K", rest)) if matches!(code, "" | "0") => output.push_str(&file(rest)),
+            _ => output.push_str(&file(&format!("{ANSI_PREFIX}{part}"))),
+        }
+    }
+    if is_coloured {
+        output.insert_str(output.trim_end_matches(['\r', '\n']).len(), "\u{1b}[0m");
+    }
+    output
+}
+
+/// Returns true if a colour code has the attribute that makes text invisible.
+fn conceals(code: &str) -> bool {
+    let mut numbers = code.split(';').map(|number| number.trim_start_matches('0'));
+    while let Some(number) = numbers.next() {
+        match number {
+            "8" => return true,
+            // An index or three components follow.
+            "38" | "48" => match numbers.next() {
+                Some("5") => _ = numbers.next(),
+                Some("2") => _ = numbers.nth(2),
+                Some(_) | None => return true,
+            },
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Escapes control characters in JSON, where they only occur in strings. The value does not change.
 pub(super) fn json(text: &str) -> String {
     let mut json = String::with_capacity(text.len());
