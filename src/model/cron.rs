@@ -1,13 +1,14 @@
 //! Determines when a job is due: cron expressions with time zones. Reads no clock: the time is an argument, and the
 //! time zone database is built in, so that all hosts get the same result.
 
+mod search;
+
 use std::fmt;
 
-use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Timestamp, Zoned};
 
+use self::search::Search;
 pub use crate::deprecated::cron::*;
 use crate::{Fired, Schedule, WallSeconds};
 
@@ -17,12 +18,13 @@ pub const MISFIRE_THRESHOLD: u64 = 60;
 /// Tolerated clock difference between hosts, so that no scheduled time is processed twice. A clock that was further
 /// ahead was wrong: without this limit, a clock that was once set to 2036 would block a job for years.
 pub const SKEW: u64 = 3_600;
+/// A time from which a schedule must be due again: 1 January 2026. Time zones had other rules long before.
+const REFERENCE_TIME: WallSeconds = WallSeconds(1_767_225_600);
 
 /// The times of a schedule.
 #[derive(Debug, Clone)]
 pub struct Times {
-    cron: Cron,
-    zone: TimeZone,
+    search: Search,
 }
 
 /// Why a schedule is invalid.
@@ -38,7 +40,7 @@ pub enum CronProblem {
         /// Name of the time zone.
         zone: String,
     },
-    /// The date never occurs, such as 30 February.
+    /// The date never occurs, such as 30 February, or the clock always skips the time.
     Never,
 }
 
@@ -81,28 +83,28 @@ impl Times {
                 .get(name)
                 .map_err(|_| CronProblem::UnknownZone { zone: name.to_owned() })?,
         };
-        let times = Self { cron, zone };
-        times.after(WallSeconds(0)).map(|_| times).ok_or(CronProblem::Never)
+        let times = Self { search: Search::new(cron, zone).ok_or(CronProblem::Never)? };
+        times.after(REFERENCE_TIME).map(|_| times).ok_or(CronProblem::Never)
     }
 
     /// Returns the IANA name of its time zone, as written in the time zone database.
     pub fn zone(&self) -> &str {
-        self.zone.iana_name().unwrap_or("UTC")
+        self.search.zone.iana_name().unwrap_or("UTC")
     }
 
     /// Returns the first time after `at`, if there is one.
     pub fn after(&self, at: WallSeconds) -> Option<WallSeconds> {
-        wall(&self.cron.find_next_occurrence(&self.zoned(at)?, false).ok()?)
+        wall(self.search.first_from(i64::try_from(at.0).ok()?.checked_add(1)?)?)
     }
 
     /// Returns the last time up to `at`, if there is one.
     pub fn until(&self, at: WallSeconds) -> Option<WallSeconds> {
-        wall(&self.cron.find_previous_occurrence(&self.zoned(at)?, true).ok()?)
+        wall(self.search.last_until(i64::try_from(at.0).ok()?)?)
     }
 
     /// Returns the days on which it is due. `None` if they differ between months, because of `L`, `W` or `#`.
     pub fn days(&self) -> Option<Days> {
-        let pattern = &self.cron.pattern;
+        let pattern = &self.search.pattern;
         let (of_month, of_week) = (&pattern.days, &pattern.days_of_week);
         let has_star = pattern.is_dom_wildcard() || pattern.is_dow_wildcard();
         (!of_month.has_modifiers() && !of_week.has_modifiers()).then(|| Days {
@@ -111,15 +113,10 @@ impl Times {
             needs_both: has_star || pattern.matches_dom_and_dow(),
         })
     }
-
-    fn zoned(&self, at: WallSeconds) -> Option<Zoned> {
-        let at = Timestamp::from_second(i64::try_from(at.0).ok()?).ok()?;
-        Some(at.to_zoned(self.zone.clone()))
-    }
 }
 
-fn wall(at: &Zoned) -> Option<WallSeconds> {
-    u64::try_from(at.timestamp().as_second()).ok().map(WallSeconds)
+fn wall(seconds: i64) -> Option<WallSeconds> {
+    u64::try_from(seconds).ok().map(WallSeconds)
 }
 
 /// Removes the full stop, and starts in lower case.

@@ -2,6 +2,7 @@
 //! revisions only: stored ones are never checked.
 
 mod footprint;
+mod work;
 
 use std::ops::RangeInclusive;
 
@@ -53,6 +54,32 @@ pub const SCALE_INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 pub const CHECK_INTERVALS_MS: RangeInclusive<u64> = 100..=24 * 3_600_000;
 /// Valid numbers of standby copies of a volume.
 pub const STANDBY_COPIES: RangeInclusive<u64> = 1..=9;
+/// Valid times between updates of a standby copy, in seconds.
+pub const STANDBY_INTERVALS: RangeInclusive<u64> = 10..=24 * 3_600;
+/// Maximum length of a schedule with its time zone, and of an update window, in bytes.
+pub const SCHEDULE_BYTES_MAX: usize = 1_024;
+/// Maximum duration in years, which is more than Compose can express. Adding it to a time cannot overflow.
+pub const DURATION_YEARS_MAX: u64 = 300;
+/// Maximum length of a path in bytes, as in Linux. The core looks up each of its parents.
+pub const PATH_MAX: usize = 4_096;
+/// Maximum number of volumes and folders that ask for standby copies. Grouping them takes quadratic time.
+pub const STANDBY_VOLUMES_MAX: u64 = 1_000;
+/// Maximum number of labels and options of a volume. Each replica gets a copy.
+pub const VOLUME_SETTINGS_MAX: u64 = 1_000;
+/// Maximum number of constraints, of aliases, of networks, of devices, of hooks, and of labels for templates of a service.
+pub const LIST_MAX: usize = 1_000;
+/// Maximum number of placement preferences, and of autoscaling steps in one direction.
+pub const SHORT_LIST_MAX: usize = 64;
+/// Maximum number of services that join the network of one.
+pub const COMPANIONS_MAX: u64 = 256;
+/// Maximum number of dependencies, counted for the replicas of both services. Every plan may check them.
+pub const DEPENDENCIES_MAX: u64 = 1_000_000;
+/// Maximum number of aliases, counted for each replica. The DNS server of each host has them.
+pub const ALIASES_MAX: u64 = 250_000;
+/// Maximum [cost](crate::template_cost) of the templates of all replicas.
+pub const TEMPLATES_MAX: u64 = 256 << 20;
+/// Maximum size of the conditions and redirects of a site. Parsing a regular expression takes many times its size.
+pub const RULE_BYTES_MAX: u64 = 1 << 20;
 
 /// A limit that an app exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -100,6 +127,36 @@ pub enum Limit {
     CheckInterval,
     #[error("a volume can have 1 to {} standby copies", STANDBY_COPIES.end())]
     StandbyCopies,
+    #[error("the time between updates of a standby copy must be between 10 s and 24 h")]
+    StandbyInterval,
+    #[error("a schedule is invalid or never due")]
+    InvalidSchedule,
+    #[error("a schedule or an update window can have at most {SCHEDULE_BYTES_MAX} bytes")]
+    ScheduleLength,
+    #[error("a duration can be at most {DURATION_YEARS_MAX} years")]
+    Duration,
+    #[error(
+        "a service can have at most {LIST_MAX} each of constraints, aliases, networks, devices, hooks and labels for templates"
+    )]
+    List,
+    #[error("a service can have at most {SHORT_LIST_MAX} placement preferences or scaling steps")]
+    ShortList,
+    #[error("at most {COMPANIONS_MAX} services can join the network of one")]
+    Companions,
+    #[error("all replicas can have at most {DEPENDENCIES_MAX} dependencies in total")]
+    Dependencies,
+    #[error("all replicas can have at most {ALIASES_MAX} aliases in total")]
+    Aliases,
+    #[error("the templates of all replicas can expand to at most {} MiB", TEMPLATES_MAX >> 20)]
+    Templates,
+    #[error("the conditions of a site can be at most {} MiB", RULE_BYTES_MAX >> 20)]
+    Rule,
+    #[error("a path can have at most {PATH_MAX} bytes")]
+    Path,
+    #[error("at most {STANDBY_VOLUMES_MAX} volumes of an app can have `x-standby`")]
+    StandbyVolumes,
+    #[error("a volume can have at most {VOLUME_SETTINGS_MAX} labels and options")]
+    VolumeSettings,
 }
 
 impl Limit {
@@ -110,14 +167,27 @@ impl Limit {
                 "put large files in an image or a volume; a file counts once per container"
             }
             Self::Name => "use a shorter name",
-            Self::Replicas | Self::AppReplicas | Self::Expanded | Self::ReplicaMounts => {
-                "use fewer replicas; with `x-autoscale`, its `max` counts"
-            }
+            Self::Replicas
+            | Self::AppReplicas
+            | Self::Expanded
+            | Self::ReplicaMounts
+            | Self::Dependencies
+            | Self::Aliases => "use fewer replicas; with `x-autoscale`, its `max` counts",
             Self::VolumesFrom => "list the volumes instead of using `volumes_from`",
             Self::Mounts => "mount a folder instead of its files",
-            Self::Autoscale | Self::CheckInterval | Self::StandbyCopies => {
-                "use a value in that range"
-            }
+            Self::InvalidSchedule => "use a time that exists; `muster check` shows the reason",
+            Self::ScheduleLength
+            | Self::List
+            | Self::ShortList
+            | Self::Rule
+            | Self::Path
+            | Self::VolumeSettings => "shorten it",
+            Self::Templates => "use fewer replicas, or templates without `range`",
+            Self::Autoscale
+            | Self::CheckInterval
+            | Self::StandbyCopies
+            | Self::StandbyInterval
+            | Self::Duration => "use a value in that range",
             Self::Values
             | Self::Services
             | Self::Volumes
@@ -126,6 +196,8 @@ impl Limit {
             | Self::Addresses
             | Self::Regexes
             | Self::ExpandedLabels
+            | Self::Companions
+            | Self::StandbyVolumes
             | Self::Schedules => "split the app",
         }
     }
@@ -136,7 +208,11 @@ impl Limit {
     ///
     /// If it is.
     pub fn check(self, amount: u64, max: u64) -> Result<(), Self> {
-        if amount > max { Err(self) } else { Ok(()) }
+        self.unless(amount <= max)
+    }
+
+    fn unless(self, is_within: bool) -> Result<(), Self> {
+        if is_within { Ok(()) } else { Err(self) }
     }
 }
 
@@ -160,16 +236,11 @@ pub fn check(revision: &Revision, n_hosts: usize) -> Result<(), LimitExceeded> {
     check_app(revision).map_err(of_app)?;
     let mut totals = Totals::default();
     for (name, deployment) in revision.all_deployments() {
-        // The members of a pod have as many replicas as its leader.
-        let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
-        let counts = [Some(deployment), leader]
-            .into_iter()
-            .flatten()
-            .map(|deployment| peak_replicas(deployment, n_hosts));
-        let added = totals.add(deployment, counts.max().unwrap_or(1));
+        let added = totals.add(deployment, n_replicas(revision, deployment, n_hosts));
         added.map_err(|limit| LimitExceeded { limit, service: Some(name.clone()) })?;
     }
     Footprint::of(revision).check().map_err(of_app)?;
+    work::check(revision, n_hosts)?;
     check_expanded_names(revision).map_err(of_app)
 }
 
@@ -190,11 +261,25 @@ fn check_app(revision: &Revision) -> Result<(), Limit> {
         DataChoice::Rules(rules) => Some(*rules),
         DataChoice::Include | DataChoice::Exclude => None,
     });
-    let mut standbys = volumes.values().filter_map(|spec| spec.standby).chain(chosen);
-    match standbys.all(|rules| STANDBY_COPIES.contains(&rules.copies.into())) {
-        true => Ok(()),
-        false => Err(Limit::StandbyCopies),
+    for spec in volumes.values() {
+        let n_settings = (spec.labels.len() + spec.driver_opts.len()) as u64;
+        Limit::VolumeSettings.check(n_settings, VOLUME_SETTINGS_MAX)?;
+        Limit::Path.unless(spec.bound_path().is_none_or(|path| path.len() <= PATH_MAX))?;
     }
+    Limit::Path.unless(revision.data.choices.keys().all(|path| path.len() <= PATH_MAX))?;
+    for (count, rules) in (1..).zip(volumes.values().filter_map(|spec| spec.standby).chain(chosen))
+    {
+        Limit::StandbyVolumes.check(count, STANDBY_VOLUMES_MAX)?;
+        Limit::StandbyCopies.unless(STANDBY_COPIES.contains(&rules.copies.into()))?;
+        Limit::StandbyInterval.unless(STANDBY_INTERVALS.contains(&rules.every))?;
+    }
+    Ok(())
+}
+
+/// Like [`peak_replicas`], but the members of a pod have as many replicas as its leader.
+fn n_replicas(revision: &Revision, deployment: &Deployment, n_hosts: usize) -> u64 {
+    let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
+    peak_replicas(deployment, n_hosts).max(leader.map_or(1, |it| peak_replicas(it, n_hosts)))
 }
 
 /// Returns the highest number of replicas that a deployment can reach, and at least 1.
@@ -236,7 +321,8 @@ impl Totals {
             grow(&mut self.replica_mounts, n_mounts, Limit::ReplicaMounts, REPLICA_MOUNTS_MAX)?;
         }
         for route in &deployment.routes {
-            let (n_hosts, n_paths) = (route.hosts.len() as u64, route.paths.len().max(1) as u64);
+            let (n_hosts, n_paths) =
+                (route.hosts.len().max(1) as u64, route.paths.len().max(1) as u64);
             grow(&mut self.addresses, n_hosts * n_paths, Limit::Addresses, ADDRESSES_MAX)?;
             let n_redirects = route.rule.as_ref().map_or(0, |rule| rule.redirects.len() as u64);
             let n_regexes = n_redirects + route.matcher().map_or(0, Matcher::n_regexes);

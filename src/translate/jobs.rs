@@ -104,8 +104,7 @@ fn schedule(scope: &mut Scope<'_>, value: &Value) -> Vec<Schedule> {
                 CronProblem::Never => ("triggers.schedule.cron", "use a date that exists"),
             };
             scope.refused(key, format!("`{schedule}`: {problem}"), remedy);
-        }
-        if seen.insert(schedule.to_string()) {
+        } else if seen.insert(schedule.to_string()) {
             schedules.push(schedule);
         }
     }

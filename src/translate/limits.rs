@@ -9,11 +9,11 @@ use super::verdict::{Note, Verdict};
 use crate::files::contents::read_for;
 use crate::files::project_files::ProjectFiles;
 use muster_compose::project::{Project, Service};
-use muster_model::Revision;
 use muster_model::limits::{
     self, COLLECTIONS_MAX, Footprint, Limit, LimitExceeded, MOUNTS_MAX, SCHEDULES_MAX,
-    VOLUMES_FROM_MAX,
+    TEMPLATES_MAX, VOLUMES_FROM_MAX,
 };
+use muster_model::{Revision, labels_size, template_cost};
 
 /// Calls `visit` with the containers of each service and job, the main one first.
 fn each_service(
@@ -32,15 +32,20 @@ fn each_service(
     jobs.try_for_each(|(key, job)| one(format!("jobs.{key}"), &job))
 }
 
-/// Checks the number of schedules and mounts, without evaluating them.
+/// Checks the number of schedules and mounts, and the cost of templates, without evaluating them.
 pub(super) fn check_counts(project: &Project) -> Result<(), Note> {
     let schedules = project.jobs.values().filter_map(|job| job["triggers"]["schedule"].as_array());
     let n_schedules = schedules.map(|all| all.len() as u64).sum();
     let checked = Limit::Schedules.check(n_schedules, SCHEDULES_MAX);
     checked.map_err(|limit| refusal("jobs".to_owned(), limit))?;
-    let mut total = 0;
+    let (mut total, mut templates) = (0, 0_u64);
     each_service(project, |containers| {
+        let labels = containers[0].deploy.as_ref().map_or(0, |it| labels_size(&it.labels));
         for container in containers {
+            let texts = container.environment.values().flatten().chain(&container.hostname);
+            templates =
+                texts.map(|text| template_cost(text, labels)).fold(templates, u64::saturating_add);
+            Limit::Templates.check(templates, TEMPLATES_MAX)?;
             let n_mounts = n_mounts(project, container)?;
             Limit::Mounts.check(n_mounts, MOUNTS_MAX)?;
             // Init containers also get those of the main container.

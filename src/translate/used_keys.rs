@@ -50,6 +50,8 @@ pub struct LocationIndex<'a> {
     exact: &'a BTreeMap<String, Location>,
     /// First location of each path that contains a list.
     in_lists: HashMap<String, &'a Location>,
+    /// Lengths of those paths, so that the parents of a long one need no hashing.
+    lengths: HashSet<usize>,
 }
 
 impl<'a> LocationIndex<'a> {
@@ -62,7 +64,8 @@ impl<'a> LocationIndex<'a> {
                 *first = (*first).min(location);
             }
         }
-        Self { exact: &loaded.locations, in_lists }
+        let lengths = in_lists.keys().map(String::len).collect();
+        Self { exact: &loaded.locations, in_lists, lengths }
     }
 
     /// Returns true if exactly this path is in a Compose file.
@@ -74,7 +77,8 @@ impl<'a> LocationIndex<'a> {
     pub fn find(&self, path: &str) -> Option<&'a Location> {
         let mut path = path;
         loop {
-            let found = self.exact.get(path).or_else(|| self.in_lists.get(path).copied());
+            let in_list = || self.lengths.get(&path.len()).and_then(|_| self.in_lists.get(path));
+            let found = self.exact.get(path).or_else(|| in_list().copied());
             if found.is_some() {
                 return found;
             }
@@ -86,6 +90,8 @@ impl<'a> LocationIndex<'a> {
 /// Names from the file, which can contain dots.
 struct Names<'a> {
     all: HashSet<&'a str>,
+    /// Their lengths. Hashing every prefix of a long label would take quadratic time.
+    lengths: HashSet<usize>,
     in_use: UsedObjects,
 }
 
@@ -96,8 +102,9 @@ impl<'a> Names<'a> {
         let files = project.configs.keys().chain(project.secrets.keys());
         let jobs = project.jobs.keys();
         let others = project.networks.keys().chain(project.volumes.keys()).chain(files);
-        let all = services.chain(jobs).chain(others).map(String::as_str).collect();
-        Self { all, in_use: UsedObjects::of(project) }
+        let all: HashSet<&str> = services.chain(jobs).chain(others).map(String::as_str).collect();
+        let lengths = all.iter().map(|name| name.len()).collect();
+        Self { all, lengths, in_use: UsedObjects::of(project) }
     }
 
     /// Returns the key for a path. `None` for extensions, for parts of a key without their own row,
@@ -143,6 +150,7 @@ impl<'a> Names<'a> {
     /// Returns the longest known name at the start of the text, or its first segment.
     fn name<'t>(&self, text: &'t str) -> &'t str {
         let ends = text.match_indices('.').map(|(at, _)| at).chain([text.len()]);
+        let ends = ends.filter(|end| self.lengths.contains(end));
         let mut known = ends.map(|end| &text[..end]).filter(|name| self.all.contains(name));
         known.next_back().unwrap_or_else(|| segment(text))
     }

@@ -52,6 +52,7 @@ fn expansion_bomb_is_rejected_in_bounded_memory() {
         (services(1, "scale: 9000, configs: [big]", config), "at most 8 GiB"),
         (services(1, &format!("scale: 9000, {mounts}"), of_replica), "at most 50000 mounts"),
         (services(1, &mounts, padded), "at most 255 bytes"),
+        (services(500, "hostname: '{{range 999}}{{$.Task.Slot}}{{end}}', scale: 9", ""), "256 MiB"),
     ] {
         sandbox.write("compose.yaml", &file);
         // Both translate in the same way, so `plan` only gets some of the files.
@@ -63,6 +64,23 @@ fn expansion_bomb_is_rejected_in_bounded_memory() {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(output.code == 1 && text.contains(message), "{command}, {message}: {text}");
         }
+    }
+}
+
+/// Quadratic work would take minutes for these.
+#[test]
+fn long_label_and_unclosed_templates_are_checked_in_bounded_time() {
+    let sandbox = Sandbox::new();
+    for keys in [
+        format!("labels: [caddy=a.test, caddy{}=a]", ".handle".repeat(100_000)),
+        format!("hostname: '{}'", "{{".repeat(400_000)),
+        format!("hostname: '{}.Task.Slot}}}}'", "{{".repeat(400_000)),
+    ] {
+        sandbox.write("compose.yaml", &services(1, &keys, ""));
+        let caps = ["--data=200000000", "--cpu=20"];
+        // The output repeats the value, which is more than a pipe holds.
+        let output = sandbox.run_by("prlimit", &caps, "check").output().unwrap();
+        assert_eq!(output.status.code(), Some(0), "{}", &keys[..30]);
     }
 }
 
@@ -105,6 +123,18 @@ fn agent_checks_requests_itself() {
                 let response = post(&host, path, body);
                 assert!(response.contains(" 400 ") && response.contains(message), "{response}");
             }
+        }
+        let never: Value =
+            (0..1_000).map(|n| json!({"cron": format!("{} {} 30 2 *", n % 60, n / 60)})).collect();
+        let revision = json!({
+            "app": "shop", "sequence": 0, "intent": "run",
+            "jobs": {"job": {"deployment": web, "schedule": never}},
+            "origin": {"host": "", "command": "up", "at": 0},
+        });
+        let submit = json!({"revision": revision, "expected": null, "command": "up"});
+        for (path, body) in [("/v1/plan", &revision), ("/v1/submit", &submit)] {
+            let response = post(&host, path, body);
+            assert!(response.contains(" 400 ") && response.contains("never due"), "{response}");
         }
         host.refuses("ps", "no app `shop`");
     });

@@ -116,7 +116,7 @@ fn now(moment: u64) -> Now {
 }
 
 /// Returns a core that knows `n` live hosts.
-fn hosts(n: usize) -> Core {
+pub(crate) fn hosts(n: usize) -> Core {
     let pool = pool(n);
     let me = SimHost::new(0, pool);
     let start = Start {

@@ -15,6 +15,7 @@ mod endpoint_removal;
 mod field;
 mod figures;
 mod hosts;
+mod largest;
 mod planning;
 mod regressions;
 mod scale;

@@ -76,10 +76,13 @@ impl<'a> Planner<'a> {
 
     /// Returns true if the replicas of a service need action by a user.
     fn is_unschedulable(&self, service: &ServiceName) -> bool {
-        let before = self.previous.iter().flat_map(|plan| &plan.waiting);
         let prefix = format!("{}/{service}/", self.app);
-        let mut waiting = before.chain(&self.waiting).filter(|(name, _)| name.starts_with(&prefix));
-        waiting.any(|(_, waiting)| waiting.needs_somebody())
+        let mut all = self.previous.iter().map(|plan| &plan.waiting).chain([&self.waiting]);
+        all.any(|waiting| {
+            let mut own =
+                waiting.range(prefix.clone()..).take_while(|it| it.0.starts_with(&prefix));
+            own.any(|(_, waiting)| waiting.needs_somebody())
+        })
     }
 
     /// Returns the specs of dependencies with `restart: true` whose replicas all have the current spec.
@@ -141,7 +144,8 @@ impl<'a> Planner<'a> {
         if specs.is_empty() {
             return;
         }
-        let assignments = self.assignments.values_mut().filter(|a| a.replica.service == *service);
+        let own = self.replica(service, 0)..=self.replica(service, u32::MAX);
+        let assignments = self.assignments.range_mut(own).map(|(_, assignment)| assignment);
         // A replica with an outdated spec is replaced anyway.
         for assignment in assignments.filter(|a| !a.done && a.spec_hash == target.spec_hash) {
             for (followed, spec) in &specs {
@@ -162,6 +166,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let left = self.leftover_services();
+        let mut needed = BTreeMap::new();
         for assignment in going {
             let service = &assignment.replica.service;
             let status = self.view.status(assignment);
@@ -174,7 +179,9 @@ impl<'a> Planner<'a> {
             if !is_there || revision.leader(service) != service {
                 continue;
             }
-            if dependents(revision, service).intersection(&left).next().is_some() {
+            let needed =
+                needed.entry(revision.id()).or_insert_with(|| needed_pods(revision, &left));
+            if needed.contains(service) {
                 let Assignment { host, replica, devices, .. } = &assignment;
                 self.load.add(host, replica, deployment, devices);
                 self.assignments.insert(assignment.replica.clone(), assignment.clone());
@@ -203,19 +210,57 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Returns all direct and indirect dependents of a service's pod, except for the pod itself.
-fn dependents<'r>(revision: &'r SealedRevision, leader: &ServiceName) -> BTreeSet<&'r ServiceName> {
-    let is_own = |name: &ServiceName| revision.leader(name) == leader;
-    let mut found: BTreeSet<&ServiceName> = BTreeSet::new();
-    loop {
-        let more = revision.deployments.iter().filter(|(name, deployment)| {
-            let mut on = deployment.depends_on.keys();
-            !is_own(name) && !found.contains(name) && on.any(|on| is_own(on) || found.contains(on))
-        });
-        let more: Vec<&ServiceName> = more.map(|(name, _)| name).collect();
-        if more.is_empty() {
-            return found;
+/// Returns the leaders of the pods that a service in `left` from another pod depends on, directly or not. Returns none
+/// if all of them wait for one another in a cycle.
+fn needed_pods<'r>(
+    revision: &'r SealedRevision,
+    left: &BTreeSet<&ServiceName>,
+) -> BTreeSet<&'r ServiceName> {
+    let left = revision.deployments.keys().filter(|name| left.contains(name));
+    let mut pending: Vec<_> = left.clone().map(|name| (name, revision.leader(name))).collect();
+    // The pods from which each service is reached. Two are enough, because one of them is not its own.
+    let mut reached: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
+    let mut needed = BTreeSet::new();
+    while let Some((service, from)) = pending.pop() {
+        let origins = reached.entry(service).or_default();
+        if origins.len() >= 2 || !origins.insert(from) {
+            continue;
         }
-        found.extend(more);
+        needed.extend(Some(revision.leader(service)).filter(|own| *own != from));
+        let deployment = revision.deployments.get(service).into_iter();
+        pending.extend(deployment.flat_map(|it| it.depends_on.keys()).map(|on| (on, from)));
+    }
+    if left.into_iter().all(|name| needed.contains(revision.leader(name))) {
+        needed.clear();
+    }
+    needed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_model::testing::{deployment, revision};
+
+    #[test]
+    fn dependencies_of_leftover_services_are_needed_unless_they_form_a_cycle() {
+        for (edges, left, expected) in [
+            ("ab bc", "abc", "bc"),
+            ("ab bc", "ac", "bc"),
+            ("ab bc", "c", ""),
+            ("ab ba", "ab", ""),
+            ("ab ba ca", "abc", "ab"),
+        ] {
+            let mut app = revision(1, &["a", "b", "c"].map(|name| (name, deployment(name, 1))));
+            for (from, to) in edges.split(' ').map(|edge| edge.split_at(1)) {
+                let how =
+                    Dependency { condition: Condition::Started, required: true, restart: false };
+                let from = app.deployments.get_mut(&ServiceName::from(from)).unwrap();
+                from.depends_on.insert(to.into(), how);
+            }
+            let app = SealedRevision::new(app);
+            let left = app.deployments.keys().filter(|name| left.contains(name.as_str())).collect();
+            let needed: String = needed_pods(&app, &left).iter().map(|it| it.as_str()).collect();
+            assert_eq!(needed, expected, "{edges}");
+        }
     }
 }

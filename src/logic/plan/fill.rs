@@ -76,7 +76,7 @@ impl<'a> Planner<'a> {
         let away = self.stranded.iter().filter(|away| away.replica.service == *service);
         let mut taken: BTreeSet<u32> =
             self.of_service(service).chain(away).map(|a| a.replica.index).collect();
-        let mut indices = 1..;
+        let (mut indices, mut unmet) = (1.., Unmet::default());
         let hosts: Vec<HostId> = self.view.hosts.keys().map(|host| (*host).clone()).collect();
         for host in hosts.iter().filter(|host| !covered.contains(*host)) {
             if self.view.liveness(host) != Liveness::Alive {
@@ -93,7 +93,8 @@ impl<'a> Planner<'a> {
                 indices = index..;
                 continue;
             }
-            let unmet = self.unmet(&deployment.depends_on, None);
+            let unmet = unmet.entry(target.revision.id().clone());
+            let unmet = unmet.or_insert_with(|| self.unmet(&deployment.depends_on, None)).clone();
             let over_limit = || self.over_limit(std::slice::from_ref(&replica), target);
             if let Some(waiting) = unmet.or_else(over_limit) {
                 self.waiting.insert(replica.to_string(), waiting);

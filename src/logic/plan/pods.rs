@@ -85,7 +85,7 @@ impl Planner<'_> {
         let ran_before = self.highest.contains_key(&own.replica);
         let is_in_pod = |service: &ServiceName| {
             *service == leader.replica.service
-                || revision.companions(&leader.replica.service).contains(service)
+                || revision.leader(service) == &leader.replica.service
         };
         depends_on.retain(|service, _| is_in_pod(service) || !ran_before);
         self.unmet(&depends_on, Some(leader))
@@ -114,7 +114,9 @@ impl Planner<'_> {
         if leader.replica.service == *service {
             return Some(Cow::Borrowed(leader));
         }
-        let mut own = self.view.companions(leader).find(|own| own.replica.service == *service)?;
+        let revision = self.view.state.revision(self.app, &leader.revision)?;
+        let is_companion = *revision.leader(service) == leader.replica.service;
+        let mut own = is_companion.then(|| companion(leader, service))?;
         own.done = self.planned_before(&own).is_some_and(|before| before.done);
         Some(Cow::Owned(own))
     }

@@ -11,6 +11,7 @@ mod merge;
 mod outcome;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::merge::merge_runs;
@@ -142,7 +143,7 @@ impl<'a> Planner<'a> {
         for (name, runs) in &mut self.runs {
             runs.runs.retain(|_, run| revision.deployment(&run.of).is_some());
             let schedule = revision.jobs.get(name).map(|job| job.schedule.as_slice());
-            let texts: Vec<String> =
+            let texts: BTreeSet<String> =
                 schedule.unwrap_or_default().iter().map(ToString::to_string).collect();
             runs.clock.retain(|text, _| texts.contains(text));
         }

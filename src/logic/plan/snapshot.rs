@@ -202,19 +202,20 @@ impl<'a> Planner<'a> {
             return Some(rollout.reason.clone().unwrap_or_else(|| "it has failed".to_owned()));
         }
         let mut needed: Vec<&ServiceName> = changed.iter().collect();
+        let mut seen: BTreeSet<&str> = changed.iter().map(ServiceName::as_str).collect();
         let mut next = 0;
         while let Some(service) = needed.get(next) {
             let own = self.revision.deployments.get(*service).into_iter();
             let required = own.flat_map(|one| &one.depends_on).filter(|(_, how)| how.required);
             let new: Vec<_> =
-                required.map(|(on, _)| on).filter(|on| !needed.contains(on)).collect();
+                required.map(|(on, _)| on).filter(|on| seen.insert(on.as_str())).collect();
             needed.extend(new);
             next += 1;
         }
         let waiting = self.previous.into_iter().flat_map(|plan| &plan.waiting);
         let mut stuck = waiting.filter(|(name, waiting)| {
             waiting.needs_somebody()
-                && needed.iter().any(|one| name.split('/').nth(1) == Some(one.as_str()))
+                && name.split('/').nth(1).is_some_and(|service| seen.contains(service))
         });
         if let Some((name, waiting)) = stuck.next() {
             return Some(format!("replica `{name}` cannot run: {waiting}"));

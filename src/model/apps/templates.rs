@@ -22,6 +22,8 @@ pub(crate) const ANY_HOST: &str = "<host>";
 pub(crate) const TEXT_MAX: usize = 128 << 10;
 /// Maximum number of repetitions in a text, which is more than a service has labels.
 const REPEATS_MAX: u64 = 1_000;
+/// Maximum length of a text times its repetitions. Texts of more than a kilobyte get fewer repetitions.
+const REPEATED_MAX: u64 = 1 << 20;
 
 /// What the templates of a container can use, besides its replica and host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,18 +84,19 @@ impl TemplateValues {
     }
 
     fn evaluate(&self, text: &str) -> Result<String, TemplateError> {
+        let room = room(text, labels_size(&self.service_labels));
         let template = Template::new("")
             .missing_key(MissingKey::Error)
-            .max_range_iters(REPEATS_MAX)
-            .funcs(functions())
+            .max_range_iters(repeats_max(text))
+            .funcs(functions(room))
             .parse(text)?;
         if !template.templates().is_empty() {
             // They could call one another without end.
             return Err(TemplateError::Exec("`define` and `block` are not supported".to_owned()));
         }
-        let mut filled = BoundedString(String::new());
+        let mut filled = BoundedString { text: String::new(), room };
         template.execute_fmt(&mut filled, &self.data())?;
-        Ok(filled.0)
+        Ok(filled.text)
     }
 
     fn data(&self) -> Value {
@@ -128,11 +131,40 @@ impl TemplateValues {
 
 /// Returns the templates in a text that use values of a replica. Ignores those for programs in the container.
 pub fn placeholders(text: &str) -> Vec<&str> {
-    let parts = text.match_indices("{{").filter_map(|(start, _)| {
-        let end = text[start..].find("}}")?;
-        Some(&text[start..start + end + 2])
+    let mut rest = text;
+    let parts = std::iter::from_fn(|| {
+        let from_start = &rest[rest.find("{{")?..];
+        let (part, after) = from_start.split_at(from_start.find("}}")? + 2);
+        rest = after;
+        Some(part)
     });
     parts.filter(|part| part.split(|c: char| !is_path(c)).any(is_swarm_path)).collect()
+}
+
+/// Returns a bound for the work and memory that filling in a text takes for one replica, in bytes. `labels` is the
+/// [`labels_size`] of its service.
+pub fn template_cost(text: &str, labels: usize) -> u64 {
+    if placeholders(text).is_empty() {
+        return 0;
+    }
+    let repeats = if text.contains("range") { 8 * repeats_max(text) } else { 1 };
+    // Each action can compare labels.
+    let actions = (repeats * text.len() as u64).saturating_mul(1 + labels as u64 / 4_096);
+    actions.saturating_add((room(text, labels) + labels) as u64)
+}
+
+/// Returns the size of the labels that templates can use, with an allowance for each entry.
+pub fn labels_size(labels: &BTreeMap<String, String>) -> usize {
+    labels.iter().map(|(key, value)| key.len() + value.len() + 32).sum()
+}
+
+fn repeats_max(text: &str) -> u64 {
+    (REPEATED_MAX / text.len().max(1) as u64).clamp(1, REPEATS_MAX)
+}
+
+/// Returns the maximum size of a filled text, and of all results of its functions.
+fn room(text: &str, labels: usize) -> usize {
+    (1_024 + 16 * text.len().min(TEXT_MAX) + 4 * labels.min(TEXT_MAX)).min(TEXT_MAX)
 }
 
 fn is_path(c: char) -> bool {
@@ -145,15 +177,18 @@ fn is_swarm_path(word: &str) -> bool {
     object.is_some_and(|object| OBJECTS.contains(&object))
 }
 
-/// A text that refuses to become longer than [`TEXT_MAX`].
-struct BoundedString(String);
+/// A text that refuses to become longer than `room`.
+struct BoundedString {
+    text: String,
+    room: usize,
+}
 
 impl fmt::Write for BoundedString {
     fn write_str(&mut self, more: &str) -> fmt::Result {
-        if self.0.len() + more.len() > TEXT_MAX {
+        if self.text.len() + more.len() > self.room {
             return Err(fmt::Error);
         }
-        self.0.push_str(more);
+        self.text.push_str(more);
         Ok(())
     }
 }
@@ -199,6 +234,12 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(placeholders(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn placeholders_do_not_overlap() {
+        let text = format!("{}.Task.Slot}}}}", "{{".repeat(100_000));
+        assert_eq!(placeholders(&text).len(), 1);
     }
 
     #[test]
@@ -250,6 +291,8 @@ mod tests {
         let stages = r#" | printf "%[1]s%[1]s""#.repeat(90);
         for text in [
             format!("{{{{$x := .Task.Slot}}}}{double}{{{{$x}}}}"),
+            r#"{{range 999}}{{$x := printf "%99s" $.Task.Slot}}{{end}}"#.to_owned(),
+            format!("{{{{range 999}}}}{}{{{{end}}}}", "{{$x := $.Task.Slot}}".repeat(999)),
             "{{range 1000000}}{{$.Task.Slot}}{{end}}".to_owned(),
             r#"{{define "a"}}{{template "a" .}}{{end}}{{template "a" .Task}}"#.to_owned(),
             format!("{{{{.Task.Slot{stages}}}}}"),

@@ -1,8 +1,17 @@
 //! Scheduled times, and the effect of clock changes.
 
+use std::cell::Cell;
+
+use jiff::Timestamp;
 use proptest::prelude::*;
+use proptest::sample::select;
 
 use super::*;
+
+thread_local! {
+    /// Number of days that searches have tested.
+    pub(super) static DAYS_TESTED: Cell<u32> = const { Cell::new(0) };
+}
 
 fn schedule(cron: &str, timezone: Option<&str>) -> Schedule {
     Schedule {
@@ -109,6 +118,47 @@ fn invalid_schedule_fails_with_the_reason() {
 }
 
 #[test]
+fn rare_times_are_found() {
+    let from = "2026-11-29T00:00:00Z";
+    check(
+        "0 0 * 2 1#5",
+        None,
+        from,
+        &["2044-02-29T00:00:00Z", "2072-02-29T00:00:00Z", "2112-02-29T00:00:00Z"],
+    );
+    // The clock always skips this time.
+    check("30 2 * 3 0L", Some("Europe/Berlin"), from, &["2027-03-28T01:00:00Z"]);
+    let times = Times::of(&schedule("* * * * *", None)).unwrap();
+    for late in [u64::MAX, i64::MAX as u64, 1 << 40].map(WallSeconds) {
+        assert_eq!((times.after(late), times.until(late)), (None, None));
+    }
+}
+
+#[test]
+fn rare_and_impossible_schedules_test_few_days() {
+    let berlin = Some("Europe/Berlin");
+    for (cron, zone, is_due, days_max) in [
+        ("0 0 30 2 *", None, false, 400),
+        ("0 0 31 2,4,6,9,11 *", berlin, false, 2_100),
+        ("0 0 1 * +1#2", None, false, 5_200),
+        (", * * * *", None, false, 0),
+        ("* * 2 * 3 0L", berlin, false, 3_000),
+        ("0 0 29 2 *", berlin, true, 500),
+        ("* * * * 2 1#5", berlin, true, 1_500),
+        ("30 2 * 3 0L", berlin, true, 200),
+    ] {
+        DAYS_TESTED.set(0);
+        let (schedule, now) = (schedule(cron, zone), at("2027-01-04T00:00:00Z"));
+        let (fired, _) = due(&schedule, None, now);
+        let n_days = DAYS_TESTED.get();
+        assert!(fired.next.is_some() == is_due && n_days <= days_max, "`{cron}`: {n_days} days");
+        // Later plans use the result.
+        assert_eq!((due(&schedule, Some(fired), now).0, DAYS_TESTED.get()), (fired, n_days));
+        assert_eq!(Times::of(&schedule).err(), (!is_due).then_some(CronProblem::Never));
+    }
+}
+
+#[test]
 fn times_before_the_first_check_are_not_due() {
     let minutely = schedule("* * * * *", None);
     let (fired, found) = due(&minutely, None, WallSeconds(100));
@@ -144,6 +194,31 @@ fn clock_jump_fires_once_and_correction_suppresses_nothing() {
 }
 
 proptest! {
+    /// Hosts with an older version use the parser's search.
+    #[test]
+    fn times_around_clock_changes_match_those_of_the_parser(
+        time in select(&["30 2", "0 0", "*/20 1-3", "15,45 *", "*/20 59 1", "0 2,3", "0 3"][..]),
+        date in select(&["* * *", "L * *", "15W * *", "1 * 5", "* * 0", "* 2,10 1#2", "29 2 *"][..]),
+        zone in select(&["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "UTC"][..]),
+        n_changes in 0_usize..4,
+        shift in prop_oneof![-2_i64..2, -8_000_i64..8_000, -9_000_000_i64..9_000_000],
+    ) {
+        let text = format!("{time} {date}");
+        let times = Times::of(&schedule(&text, Some(zone))).unwrap();
+        let zone = TimeZoneDatabase::bundled().get(zone).unwrap();
+        let start = Timestamp::from_second(1_800_000_000).unwrap();
+        let change = zone.following(start).nth(n_changes).map_or(start, |it| it.timestamp());
+        let now = Timestamp::from_second(change.as_second() + shift).unwrap().to_zoned(zone);
+        let cron: croner::Cron = text.parse().unwrap();
+        let seconds = |at: &jiff::Zoned| WallSeconds(at.timestamp().as_second() as u64);
+        let next = cron.find_next_occurrence(&now, false).unwrap();
+        prop_assert_eq!(times.after(seconds(&now)), Some(seconds(&next)));
+        prop_assert_eq!(times.until(seconds(&next)), Some(seconds(&next)));
+        let last = times.until(seconds(&now)).unwrap();
+        prop_assert!(last <= seconds(&now));
+        prop_assert_eq!(times.after(last), Some(seconds(&next)));
+    }
+
     /// Whatever the clock does, no time is due twice unless the clock is set back by more than [`SKEW`], and each check
     /// returns at most one.
     #[test]

@@ -58,16 +58,32 @@ impl Sites {
     /// Routes with a problem stay, since they open again once it is solved.
     pub fn without_idle_guards(mut self) -> Self {
         let routes = || self.routes.iter().map(|site| &site.route);
-        let open: Vec<&Route> = routes().filter(|route| !route.is_closed()).collect();
+        let open = routes().filter(|route| !route.is_closed()).flat_map(|route| &route.hosts);
+        // The same as `Route::shares_host_with`, without comparing all pairs.
+        let open: BTreeSet<&str> = open.map(String::as_str).collect();
+        let parents: BTreeSet<&str> = open.iter().filter_map(|host| parent(host)).collect();
+        let wildcards: BTreeSet<&str> = open.iter().filter_map(|it| it.strip_prefix('*')).collect();
+        let is_shared = |host: &String| {
+            open.contains(host.as_str())
+                || open.contains("*")
+                || host == "*" && !open.is_empty()
+                || parent(host).is_some_and(|parent| wildcards.contains(parent))
+                || host.strip_prefix('*').is_some_and(|parent| parents.contains(parent))
+        };
         let is_needed = |route: &Route| {
             !route.is_closed()
                 || route.filters.problem.is_some()
-                || open.iter().any(|other| other.shares_host_with(route))
+                || route.hosts.iter().any(is_shared)
         };
         let mut needed = routes().map(is_needed).collect::<Vec<_>>().into_iter();
         self.routes.retain(|_| needed.next() == Some(true));
         self
     }
+}
+
+/// Returns a host name from its first dot on.
+fn parent(host: &str) -> Option<&str> {
+    host.find('.').map(|at| &host[at..])
 }
 
 /// A route with the replicas that answer.

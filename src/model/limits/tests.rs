@@ -82,3 +82,72 @@ fn other_counts_and_intervals_are_limited() {
         assert_eq!(found, Some(Limit::CheckInterval));
     }
 }
+
+#[test]
+fn schedules_must_be_valid_and_due() {
+    for (cron, expected) in [
+        ("0 0 29 2 *".to_owned(), None),
+        ("0 0 30 2 *".to_owned(), Some(Limit::InvalidSchedule)),
+        ("soon".to_owned(), Some(Limit::InvalidSchedule)),
+        (format!("{}0 * * * *", "0,".repeat(600)), Some(Limit::ScheduleLength)),
+    ] {
+        let job =
+            serde_json::json!({"deployment": deployment("job", 1), "schedule": [{"cron": cron}]});
+        let mut app = revision(1, &[]);
+        app.jobs.insert("job".into(), serde_json::from_value(job).unwrap());
+        assert_eq!(check(&app, 1).err().map(|exceeded| exceeded.limit), expected, "{cron}");
+    }
+}
+
+#[test]
+fn small_settings_that_cost_much_work_are_limited() {
+    use serde_json::json;
+
+    let templates = json!({"service": "web"});
+    let filled = |text: &str| json!({"image": "web", "templates": templates, "hostname": text});
+    let aliases = |n| json!({"default": {"aliases": vec!["a"; n]}});
+    let on_leader = json!({"leader": {"condition": "started", "required": true}});
+    let long_rule = Route {
+        rule: Some(ProxyRule {
+            matcher: Some(Matcher::PathRegex("a".repeat(1 << 20))),
+            ..ProxyRule::default()
+        }),
+        ..Route::default()
+    };
+    for (n_services, n_replicas, key, value, expected) in [
+        (1, 1, "update", json!({"parallelism": 1, "delay_ms": u64::MAX}), Some(Limit::Duration)),
+        (1, 1, "auto_update", json!({"after_seconds": u64::MAX}), Some(Limit::Duration)),
+        (1, 1, "auto_update", json!({"window": "a".repeat(1_025)}), Some(Limit::ScheduleLength)),
+        (1, 1, "placement", json!({"spread": vec!["a"; 65]}), Some(Limit::ShortList)),
+        (1, 1, "placement", json!({"linked": ["/a".repeat(2_049)]}), Some(Limit::Path)),
+        (1, 1, "networks", aliases(1_001), Some(Limit::List)),
+        (1, 250, "networks", aliases(1_000), None),
+        (1, 251, "networks", aliases(1_000), Some(Limit::Aliases)),
+        (99, 1, "depends_on", on_leader.clone(), None),
+        (100, 1, "depends_on", on_leader, Some(Limit::Dependencies)),
+        (256, 1, "joins", json!("s0"), None),
+        (257, 1, "joins", json!("s0"), Some(Limit::Companions)),
+        (4, 10_000, "container", filled("{{.Task.Slot}}"), None),
+        (
+            1,
+            10_000,
+            "container",
+            filled("{{range 9}}{{$.Task.Slot}}{{end}}"),
+            Some(Limit::Templates),
+        ),
+        (1, 1, "routes", json!([long_rule]), Some(Limit::Rule)),
+    ] {
+        let found = exceeded(n_services, |one| {
+            let mut json = json!(deployment("web", n_replicas));
+            json[key] = value.clone();
+            *one = serde_json::from_value(json).unwrap();
+        });
+        assert_eq!(found, expected, "{key}, {n_services} services, {n_replicas} replicas");
+    }
+    for every in [0, u64::MAX] {
+        let mut app = revision(1, &[]);
+        let rules = crate::StandbyRules { every, ..Default::default() };
+        app.data.choices.insert("/srv".to_owned(), DataChoice::Rules(rules));
+        assert_eq!(check(&app, 1).unwrap_err().limit, Limit::StandbyInterval);
+    }
+}

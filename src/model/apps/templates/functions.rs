@@ -1,36 +1,45 @@
 //! Functions for templates. They replace those of the library whose result can be many times as long as their input:
 //! nested in one another, they would use up all memory.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use gotmpl::{FuncMap, TemplateError, Value};
 
 use super::TEXT_MAX;
 
 type Result = std::result::Result<Value, TemplateError>;
+type Function = fn(&[Value]) -> Result;
 
 /// Maximum width to which `printf` pads a value.
 const WIDTH_MAX: usize = 100;
 /// Functions for other texts than those of containers.
 const UNSUPPORTED: [&str; 3] = ["html", "js", "urlquery"];
 
-static FUNCTIONS: LazyLock<FuncMap> = LazyLock::new(|| {
+/// Returns the functions to add to a template. All texts that they make can total `room` bytes.
+pub(super) fn functions(room: usize) -> FuncMap {
     let mut all = FuncMap::new();
     all.insert("index".to_owned(), Arc::new(index));
-    // The only one that Docker Swarm adds.
-    all.insert("join".to_owned(), Arc::new(join));
-    all.insert("print".to_owned(), Arc::new(print));
-    all.insert("println".to_owned(), Arc::new(println));
-    all.insert("printf".to_owned(), Arc::new(printf));
+    let used = Arc::new(AtomicUsize::new(0));
+    // `join` is the only one that Docker Swarm adds.
+    let printers: [(&str, Function); 4] =
+        [("join", join), ("print", print), ("println", println), ("printf", printf)];
+    for (name, function) in printers {
+        let used = Arc::clone(&used);
+        let counted = move |values: &[Value]| {
+            let result = function(values)?;
+            let size = if let Value::String(text) = &result { text.len() } else { 0 };
+            match used.fetch_add(size, Ordering::Relaxed) + size > room {
+                true => Err(error("the result is too long".to_owned())),
+                false => Ok(result),
+            }
+        };
+        all.insert(name.to_owned(), Arc::new(counted));
+    }
     for name in UNSUPPORTED {
         all.insert(name.to_owned(), Arc::new(move |_| Err(error(format!("no function `{name}`")))));
     }
     all
-});
-
-/// Returns the functions to add to a template.
-pub(super) fn functions() -> FuncMap {
-    FUNCTIONS.clone()
 }
 
 fn error(message: String) -> TemplateError {
