@@ -197,7 +197,8 @@ async fn check_access(State(guard): State<Guard>, mut request: Request, next: Ne
         return error.into_response();
     }
     request.extensions_mut().insert(me.clone());
-    let response = next.run(request).await;
+    let ticket = state.admission.admit((&principal, &me), (path, access)).await;
+    let response = ticket.scope(next.run(request)).await;
     let Some(error) = response.extensions().get::<ApiError>().cloned() else { return response };
     match (error.kind, app) {
         // Only the handler can check an app that is named in the body.

@@ -11,6 +11,7 @@ use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::Admission;
 use crate::{ApiError, Backend, Permissions, Principal};
 
 /// State shared by all handlers.
@@ -18,6 +19,7 @@ use crate::{ApiError, Backend, Permissions, Principal};
 pub(crate) struct ApiState {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) stop: CancellationToken,
+    pub(crate) admission: Arc<Admission>,
 }
 
 /// The parameters of a path by name.
@@ -40,7 +42,7 @@ impl FromRequestParts<ApiState> for RequestContext {
         let client = parts.extensions.remove().zip(parts.extensions.remove());
         let (principal, permissions) =
             client.ok_or_else(|| ApiError::cluster("bug: the request has no client"))?;
-        let ApiState { backend, stop } = state.clone();
+        let ApiState { backend, stop, admission: _ } = state.clone();
         Ok(Self { backend, stop, principal, permissions })
     }
 }

@@ -18,6 +18,7 @@
 mod macros;
 
 pub mod access;
+pub mod admission;
 pub mod builds;
 pub mod client;
 pub mod console;
@@ -47,6 +48,9 @@ pub use error::{ApiError, ErrorKind};
 pub use follow::*;
 pub use muster_model::Liveness;
 pub use permissions::{Permissions, forbidden};
+pub use redact::grant::ValueGrant;
+pub use redact::options::hidden_options;
+pub use redact::reader::RevisionReader;
 pub use tunnel::ForwardRequest;
 
 // The signatures of `Backend` are resolved here, not in the files that declare them.
@@ -59,7 +63,7 @@ use muster_swarm::Caller;
 
 backend! {
     features: [
-        access::audit, access::dashboard, access::operators, access::projects, access::tokens,
+        access::audit, access::dashboard, access::operators, access::projects, access::tokens, access::viewers,
         adoption,
         apps, apps::actions, apps::changes, apps::history, apps::jobs, apps::progress, apps::settings,
         apps::sources, apps::stored,

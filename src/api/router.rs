@@ -13,6 +13,7 @@ use tower::Service;
 use tracing::Instrument;
 
 use super::access::{Access, Route};
+use super::admission::Admission;
 use super::handler::ApiState;
 use super::handler::bodies::rejection_as_error;
 pub(crate) use super::routes;
@@ -21,7 +22,7 @@ use super::{ApiError, Backend};
 /// Returns the API of `backend`. Streams end with an error when `stop` is cancelled. The listener has to add a
 /// [`Principal`](crate::Principal) to the extensions of each request; clients cannot set it.
 pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
-    let shared = ApiState { backend, stop };
+    let shared = ApiState { backend, stop, admission: Arc::new(Admission::new()) };
     let mut router = Router::new();
     for route in routes() {
         let (path, handler) = route.into_guarded(&shared);

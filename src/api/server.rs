@@ -13,11 +13,12 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
+use super::admission::PerPerson;
 use super::router::router;
 use super::{Backend, Principal};
 pub use crate::deprecated::server::*;
@@ -31,6 +32,8 @@ const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of concurrent operator requests, which are counted separately so that they cannot lock out local
 /// users.
 const OPERATOR_REQUESTS_MAX: usize = 256;
+/// Maximum number of those from one person.
+pub(crate) const PERSON_REQUESTS_MAX: usize = 128;
 /// Timeout for receiving the request headers.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for pending requests to complete when the agent stops.
@@ -174,6 +177,7 @@ pub struct OperatorServer {
     router: Router,
     supervisor: Supervisor,
     permits: Arc<Semaphore>,
+    own_permits: Arc<PerPerson>,
 }
 
 impl OperatorServer {
@@ -184,6 +188,7 @@ impl OperatorServer {
             router,
             supervisor: supervisor.clone(),
             permits: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
+            own_permits: Arc::new(PerPerson::new(PERSON_REQUESTS_MAX)),
         }
     }
 
@@ -194,7 +199,10 @@ impl OperatorServer {
         caller: Caller,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) {
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+        let own = self.own_permits.of(&caller.name).try_acquire_owned();
+        let Ok(permit) =
+            own.and_then(|own| Ok((own, Arc::clone(&self.permits).try_acquire_owned()?)))
+        else {
             tracing::warn!(
                 name = caller.name,
                 "rejected an operator's request: too many concurrent requests"
@@ -210,7 +218,7 @@ impl OperatorServer {
 async fn serve_stream(
     mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     (router, principal): (Router, Principal),
-    _permit: OwnedSemaphorePermit,
+    _permit: impl Send,
     stop: CancellationToken,
 ) {
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::clock::Clock;
 use muster_api::ApiError;
+use muster_api::admission::Ticket;
 use muster_logic::core::{Core, Event, Now};
 use muster_runtime::timers::{next_tick, tick};
 
@@ -132,9 +133,10 @@ impl CoreHandle {
     ) -> Result<T, ApiError> {
         let permit = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
         let snapshot = self.query(Core::clone).await?;
-        // The work continues if the client disconnects, so it holds the permit.
+        // The work continues if the client disconnects, so it holds the permit and the request's ticket.
+        let guard = (permit, Ticket::current());
         let work = move || {
-            let _guard = permit;
+            let _guard = guard;
             work(&snapshot)
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| panicked())

@@ -1,6 +1,7 @@
 //! Checks every route with every listener and client. The permissions are repeated here, so that a new or changed route
 //! has to be reviewed.
 
+mod admission;
 mod members;
 
 use std::collections::BTreeSet;
@@ -39,6 +40,8 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/operators/create", WRITERS),
     ("/v1/operators/remove", WRITERS),
     ("/v1/operators/renew", VIEWERS | OPERATORS),
+    ("/v1/viewers", ALL),
+    ("/v1/viewers/set", WRITERS),
     ("/v1/ca", ALL),
     ("/v1/ca/rotate", WRITERS),
     ("/v1/nodes", ALL),
@@ -156,6 +159,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/projects/{app}/grant", WRITERS),
     ("/v1/projects/{app}/revoke", WRITERS),
     ("/v1/projects/{app}/limits", WRITERS),
+    ("/v1/projects/{app}/egress", WRITERS),
     ("/v1/git", ALL),
     ("/v1/git/plan", WRITERS),
     ("/v1/git/set", WRITERS),

@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::{SMALL_BODY_MAX, Ticket};
 use crate::wire::{STOPPING, encode_item};
 use crate::{ApiError, ErrorKind, FollowItem};
 use muster_docker::BoxStream;
@@ -25,6 +26,8 @@ const BODY_MAX: usize = 8 * 1024 * 1024;
 
 /// Timeout for the next part of a request body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a whole body, which others may be waiting for. The largest app needs 0.6 Mbit/s.
+const BODY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) async fn with_body<T, A, F>(body: Body, call: F) -> Response
 where
@@ -77,7 +80,9 @@ pub(crate) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
     revision_of: fn(&[u8]) -> Result<Revision, ApiError>,
 ) -> Result<T, ApiError> {
     let bytes = collect(BYTES_MAX as usize, body).await?.ok_or(Limit::Bytes)?;
+    let ticket = Ticket::current();
     let work = move || {
+        let _ticket = ticket;
         Footprint::of_json(&bytes).check()?;
         limits::check(&revision_of(&bytes)?, 1)?;
         parse(&bytes)
@@ -88,17 +93,27 @@ pub(crate) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
 
 /// Returns the bytes of a body, or `None` if it has more than `limit`.
 async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError> {
+    let ticket = Ticket::current().ok_or_else(|| ApiError::cluster("bug: no access check"))?;
+    let length = body.size_hint().exact().map(|n| usize::try_from(n).unwrap_or(usize::MAX));
+    // A body that is too large is read up to the limit, because many clients only read a response after that.
+    let mut room = length.unwrap_or(SMALL_BODY_MAX).min(limit);
+    ticket.reserve(room).await?;
     let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());
+    let deadline = Instant::now() + BODY_TIMEOUT;
     loop {
-        let piece = timeout(READ_TIMEOUT, pieces.next()).await;
-        match piece.map_err(|_| read_error(&"timed out"))? {
+        let piece = timeout_at(deadline.min(Instant::now() + READ_TIMEOUT), pieces.next()).await;
+        let piece = match piece.map_err(|_| read_error(&"timed out"))? {
             None => return Ok(Some(bytes)),
-            Some(Ok(piece)) if bytes.len() + piece.len() <= limit => {
-                bytes.extend_from_slice(&piece);
-            }
-            Some(Ok(_)) => return Ok(None),
-            Some(Err(error)) => return Err(read_error(&error)),
+            Some(piece) => piece.map_err(|error| read_error(&error))?,
+        };
+        if bytes.len() + piece.len() > limit {
+            return Ok(None);
         }
+        if bytes.len() + piece.len() > room {
+            ticket.reserve(limit).await?;
+            room = limit;
+        }
+        bytes.extend_from_slice(&piece);
     }
 }
 

@@ -101,7 +101,7 @@ fn grants_and_revocations_apply_immediately() {
         anna.write("compose.yaml", &(web("volumes: [data:/data]") + "volumes: {data: }\n"));
         anna.succeeds("up --no-monitor");
         check(&ben.run("ps -q"), 0, "web/1\n", "");
-        ben.refuses("scale web=2", "has the role `viewer` in project `shop`");
+        ben.refuses("scale web=2", "`ben` is not a deployer of any project");
         anna.refuses("project grant blog anna admin", "no role in project `blog`");
         anna.refuses("project revoke shop bem", "`bem` has no role");
         host.refuses("project grant Shop ben admin", "invalid project name `Shop`");

@@ -7,6 +7,7 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::admission::require_project;
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, escape};
 use crate::handler::RequestContext;
 use crate::handler::bodies::{json, parse, read_with_revision};
@@ -216,6 +217,7 @@ async fn plan(
 ) -> Response {
     let query = query.map(|Query(query)| query).unwrap_or_default();
     let plan = async {
+        require_project(&cx.permissions)?;
         let revision: SealedRevision = read_with_revision(body, parse).await?;
         cx.permissions.require(&revision.app, ProjectRole::Viewer)?;
         if !are_hidden_from(&cx.permissions, &revision.app) {
@@ -231,6 +233,7 @@ async fn plan(
 
 async fn submit(cx: RequestContext, body: Body) -> Response {
     let submit = async {
+        cx.permissions.require_deployer()?;
         let request: SubmitRequest = read_with_revision(body, revision_in).await?;
         cx.permissions.require_submit(&request.revision)?;
         cx.backend.submit(&cx.principal, request).await
