@@ -6,6 +6,7 @@
 
 pub mod monorepo;
 pub mod poller_state;
+mod quota;
 pub mod records;
 pub mod remote;
 pub mod repository;

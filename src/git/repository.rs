@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::process::Command;
 
+use crate::quota::{CONFINED_OBJECT_MAX, Quota, too_large};
 use crate::remote::Remote;
 use crate::server::Server;
 use muster_api::{ApiError, GitCredential, GitRequest};
@@ -109,7 +110,7 @@ impl<'s> Repository<'s> {
     ///
     /// # Errors
     ///
-    /// If the repository cannot be read or no longer has the commit.
+    /// If the repository cannot be read, no longer has the commit, or is too large.
     pub async fn download(
         &self,
         branch: &str,
@@ -121,12 +122,24 @@ impl<'s> Repository<'s> {
         let format = (commit.len() > 40).then_some("--object-format=sha256");
         git(&[&["init", "--quiet", "--template="], format.as_slice()].concat()).await?;
         git(&["config", "remote.origin.url", &self.settings.url]).await?;
-        if git(&["fetch", "--quiet", "--no-tags", "--depth=1", "origin", commit]).await.is_err() {
+        let quota = Quota::of(folder, self.settings.confined)?;
+        // Unpacked objects would take more space than was downloaded.
+        let fetch = ["-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--no-tags"];
+        let fetch = async |what: &[&str]| quota.watch(folder, git(&[&fetch, what].concat())).await;
+        if fetch(&["--depth=1", "origin", commit]).await?.is_err() {
             // Some servers only send whole branches.
-            let branch = format!("refs/heads/{branch}");
-            git(&["fetch", "--quiet", "--no-tags", "origin", &branch]).await?;
+            fetch(&["origin", &format!("refs/heads/{branch}")]).await??;
         }
-        git(&["checkout", "--quiet", "--detach", commit]).await?;
+        let mut list = self.command(folder);
+        list.args(["ls-tree", "-r", "-t", "-l", "-z", commit]);
+        let checked = tokio::time::timeout(FETCH_TIMEOUT, quota.check_tree(folder, list)).await;
+        checked.map_err(|_| too_large("listing its files timed out"))??;
+        let checkout = ["checkout", "--quiet", "--detach", commit];
+        match self.settings.confined {
+            // Attributes such as `ident` make files larger than their objects.
+            true => quota.watch(folder, git(&checkout)).await??,
+            false => git(&checkout).await?,
+        };
         if fs::symlink_metadata(folder.join(".gitmodules")).is_ok() {
             // Their URLs come from the commit, and the host would request them.
             if self.settings.confined {
@@ -145,6 +158,15 @@ impl<'s> Repository<'s> {
         fs::read_to_string(&hosts.path).ok().map(|keys| keys.trim().to_owned())
     }
 
+    fn command(&self, folder: &Path) -> Command {
+        let mut command = git_command();
+        command.current_dir(folder).env("GIT_ALLOW_PROTOCOL", self.remote.protocols());
+        if self.settings.confined {
+            command.env("GIT_ALLOC_LIMIT", CONFINED_OBJECT_MAX);
+        }
+        command
+    }
+
     /// Runs Git, and returns its output.
     async fn git(
         &self,
@@ -152,8 +174,7 @@ impl<'s> Repository<'s> {
         arguments: &[&str],
         limit: Duration,
     ) -> Result<String, ApiError> {
-        let mut command = git_command();
-        command.current_dir(folder).env("GIT_ALLOW_PROTOCOL", self.remote.protocols());
+        let mut command = self.command(folder);
         // The empty value disables the helpers of the host.
         command.args(["-c", "credential.helper=", "-c", "maintenance.auto=false"]);
         if let Some(server) = &self.pinned {
@@ -195,6 +216,8 @@ impl<'s> Repository<'s> {
 
     fn hint(&self, reason: &str) -> &'static str {
         match self.remote {
+            _ if reason.contains("No space left") => "check the free disk space on this host",
+            _ if reason.contains("over limit") => "keep files of more than 256 MiB in an image",
             Remote::Http(_) => "check the URL; a private repository needs a valid `--token-stdin`",
             Remote::Ssh if reason.contains("Host key verification failed") => {
                 "if the server's host key has changed, pass the new one with `--known-hosts FILE`"

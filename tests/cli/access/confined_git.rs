@@ -24,7 +24,7 @@ fn confined_commit_has_member_rights_and_no_host_files() {
         let rest = "volumes: ['./api:/api:ro']\n  api: {build: ./api}";
         let good = repository.commit("compose.yaml", &web("nginx:1.27", rest));
         let add = format!("deploy git {} --confined", repository.path());
-        host.succeeds(&add);
+        host.run(&add).assert_exit(0, "not the LAN or the hosts");
         assert!(status(&host).confined && host.run("history").stdout.contains("git:shop"));
 
         host.sandbox.write("private.env", "PASSWORD=private\n");
@@ -99,5 +99,34 @@ fn admin_manages_only_confined_sources_of_its_own_project() {
         host.succeeds(&format!("-p shop deploy git {url} --approve"));
         anna.refuses("deploy rm shop", "it is not confined");
         anna.refuses(&format!("-p shop {add}"), "it is not confined");
+    });
+}
+
+#[test]
+fn confined_tree_that_expands_is_refused_before_the_checkout() {
+    isolated(|| {
+        let (host, repository) = (cluster(), Repository::new());
+        repository.commit("big", &"a".repeat(10 << 20));
+        repository.commit("empty", "");
+        // Each level names the one below 40 times.
+        let script = r#"
+            mode="100644 blob" id=$(git rev-parse "$0")
+            for level in $(seq $1); do
+                id=$(for n in $(seq 40); do printf '%s %s\t%s\n' "$mode" $id $n; done | git mktree)
+                mode="040000 tree"
+            done
+            echo $id"#;
+        let files =
+            ["HEAD:big", "HEAD:empty"].map(|file| repository.git(&format!("rev-parse {file}")));
+        for (file, depth, message) in [(&files[0], "2", " MiB"), (&files[1], "6", "100000 files")] {
+            let mut shell = Command::new("sh");
+            shell.args(["-ec", script, file, depth]).current_dir(repository.path());
+            let tree = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+            let commit = repository.git(&format!("commit-tree -m Change {}", tree.trim()));
+            repository.git(&format!("update-ref refs/heads/main {commit}"));
+            let refused = host.run(&format!("deploy git {} --confined", repository.path()));
+            refused.assert_exit(1, message);
+            assert!(refused.stderr.contains("smaller repository"), "{refused:?}");
+        }
     });
 }
