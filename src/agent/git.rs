@@ -254,6 +254,9 @@ impl Agent {
                 true => (Part::ConfinedSource, Part::Source),
                 false => (Part::Source, Part::ConfinedSource),
             };
+            if source.settings.confined {
+                self.restrict_egress(&cluster, &app).await?;
+            }
             // First, so that older hosts stop deploying with their own rights.
             self.remove_part(&cluster, other.stored_name(&app)).await?;
             let name = part.stored_name(&app);

@@ -107,7 +107,7 @@ impl Permissions {
 /// Returns the error for a viewer of the cluster who requests a change.
 pub(super) fn read_only(name: &str) -> ApiError {
     forbidden(format!(
-        "permission denied: `{name}` has the role `viewer`, which may not change anything"
+        "permission denied: `{name}` has the role `viewer`, which may not change anything or read secrets"
     ))
     .hint(
         "ask for an invitation with the role `operator`: `muster operator create NAME --role \

@@ -13,6 +13,8 @@ pub(crate) struct Event {
     pub(crate) app: AppName,
     pub(crate) at: Timestamp,
     pub(crate) json: Value,
+    /// What the sockets of other projects show instead, if members control the container.
+    pub(crate) public: Option<Box<Self>>,
 }
 
 /// Returns the actions that lead from one state of a container to the next.
@@ -28,7 +30,8 @@ pub(crate) fn actions(
     let restarted = differs(|old, new| old.started.zip(new.started).is_some_and(|(a, b)| a != b));
     // Proxies only reload after `start`, `die` and `health_status`.
     let needs_reload = has_new_details
-        || differs(|old, new| old.health != new.health || old.networks != new.networks);
+        || differs(|old, new| old.health != new.health || old.networks != new.networks)
+        || differs(|old, new| old.public_labels != new.public_labels);
     let health_status = format!("health_status: {}", new.and_then(health).unwrap_or("healthy"));
     let all = [
         ("create", old.is_none()),
@@ -57,7 +60,7 @@ impl Event {
             "Actor": {"ID": container["Id"], "Attributes": attributes}, "scope": "local",
             "time": at.as_second(), "timeNano": i64::try_from(at.as_nanosecond()).ok(),
         });
-        Self { app: entry.app.clone(), at, json }
+        Self { app: entry.app.clone(), at, json, public: None }
     }
 
     pub(crate) fn matches(&self, query: &Query) -> bool {

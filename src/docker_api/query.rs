@@ -4,10 +4,21 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use jiff::Timestamp;
+use regex_lite::{Regex, RegexBuilder};
 use serde_json::Value;
 use url::form_urlencoded;
 
 use crate::http::Error;
+
+// One thread serves all sockets of a host, so these bound the work of a request.
+/// Maximum length of a query in bytes.
+const QUERY_MAX: usize = 16 << 10;
+/// Maximum number of values in all filters.
+const VALUES_MAX: usize = 64;
+/// Maximum length of a pattern for names in bytes.
+const PATTERN_MAX: usize = 256;
+/// Maximum size of all compiled patterns in bytes. The time for a match grows with it.
+const COMPILED_MAX: usize = 256 << 10;
 
 /// Returns true for a name or id of a container or network. Anything else could lead to another route.
 pub(crate) fn is_name(text: &str) -> bool {
@@ -22,10 +33,15 @@ pub(crate) struct Query {
     pub(crate) version: String,
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) filters: BTreeMap<String, Vec<String>>,
+    /// The values of the filter `name`, compiled. Invalid ones match nothing, as in Docker.
+    patterns: BTreeMap<String, Regex>,
 }
 
 impl Query {
     pub(crate) fn parse(version: &str, text: &str) -> Result<Self, Error> {
+        if text.len() > QUERY_MAX {
+            return Err(too_large(&format!("a query can have at most {QUERY_MAX} bytes")));
+        }
         let mut parameters: BTreeMap<_, _> =
             form_urlencoded::parse(text.as_bytes()).into_owned().collect();
         parameters.retain(|_, value| !value.is_empty());
@@ -36,11 +52,18 @@ impl Query {
             Value::Object(values) => Ok((key, values.keys().cloned().collect())),
             list => Ok((key, serde_json::from_value(list).map_err(|_| invalid("filters"))?)),
         });
-        Ok(Self {
-            version: version.to_owned(),
-            filters: filters.collect::<Result<_, _>>()?,
-            parameters,
-        })
+        let filters: BTreeMap<String, Vec<String>> = filters.collect::<Result<_, _>>()?;
+        if filters.values().map(Vec::len).sum::<usize>() > VALUES_MAX {
+            return Err(too_large(&format!("filters can have at most {VALUES_MAX} values")));
+        }
+        let patterns = compile(filters.get("name").map_or(&[], Vec::as_slice))?;
+        Ok(Self { version: version.to_owned(), parameters, filters, patterns })
+    }
+
+    /// Matches a name against a value of the filter `name`, which is a regular expression.
+    pub(crate) fn name_matches(&self, pattern: &str, name: &str) -> bool {
+        let regex = self.patterns.get(pattern);
+        regex.is_some_and(|it| it.is_match(name) || it.is_match(name.trim_start_matches('/')))
     }
 
     /// Returns the target of the same request to an engine.
@@ -78,10 +101,22 @@ impl Query {
     }
 }
 
-/// Matches a name against a filter, which is a regular expression.
-pub(crate) fn name_matches(pattern: &str, name: &str) -> bool {
-    regex_lite::Regex::new(pattern)
-        .is_ok_and(|it| it.is_match(name) || it.is_match(name.trim_start_matches('/')))
+fn compile(patterns: &[String]) -> Result<BTreeMap<String, Regex>, Error> {
+    let mut all = BTreeMap::new();
+    for pattern in patterns {
+        let compile =
+            || RegexBuilder::new(pattern).size_limit(COMPILED_MAX / patterns.len()).build();
+        match (pattern.len() <= PATTERN_MAX).then(compile) {
+            Some(Ok(regex)) => _ = all.insert(pattern.clone(), regex),
+            Some(Err(error)) if !error.to_string().contains("size limit") => {}
+            Some(Err(_)) | None => return Err(too_large("a pattern for names is too large")),
+        }
+    }
+    Ok(all)
+}
+
+fn too_large(message: &str) -> Error {
+    Error::new(StatusCode::BAD_REQUEST, message)
 }
 
 fn invalid(parameter: &str) -> Error {

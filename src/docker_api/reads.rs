@@ -20,7 +20,7 @@ use tokio_util::io::StreamReader;
 
 use crate::http::{self, Error, Response};
 use crate::peers;
-use crate::query::{Query, name_matches};
+use crate::query::Query;
 use crate::render::{self, is_replica, items, text};
 use crate::store::{Replica, Replicas, Store};
 use muster_model::catalog::EngineLocation;
@@ -67,6 +67,9 @@ impl Reader {
     fn replicas(&self) -> Replicas {
         let mut all = self.store.replicas();
         all.retain(|_, replica| self.sees(&replica.entry.app));
+        if self.project().is_none() {
+            all.values_mut().for_each(|replica| *replica = replica.public());
+        }
         all
     }
 
@@ -111,7 +114,7 @@ impl Reader {
             let Replica { entry, json, .. } = &*replica;
             let test = |key: &str, value: &str| match key {
                 "id" => id.starts_with(value),
-                "name" => name_matches(value, text(&json["Name"])),
+                "name" => query.name_matches(value, text(&json["Name"])),
                 "status" => render::state(entry) == value,
                 "health" => render::health(entry).unwrap_or("none") == value,
                 "ancestor" => {
@@ -155,9 +158,10 @@ impl Reader {
         let is_foreign = local.is_object() && !is_replica(&local["Config"]["Labels"]);
         match by_prefix[..] {
             [(_, replica)] if !is_foreign => Ok(found(replica)),
+            _ if is_foreign => Ok((local, EngineLocation::Local)),
             // A container may inspect itself before it is in the catalog.
-            _ if is_foreign || local.is_object() && !self.is_read_only() => {
-                Ok((local, EngineLocation::Local))
+            _ if local.is_object() && !self.is_read_only() => {
+                Ok((render::unlisted(&local), EngineLocation::Local))
             }
             _ => Err(Error::new(StatusCode::NOT_FOUND, format!("No such container: {name}"))),
         }
@@ -208,7 +212,7 @@ impl Reader {
             .filter(|it| !is_replica(&it["Labels"]) && !own.contains_key(text(&it["Name"])));
         let matching = own.values().filter(|network| {
             query.matches(&network["Labels"], |key, value| match key {
-                "name" => name_matches(value, text(&network["Name"])),
+                "name" => query.name_matches(value, text(&network["Name"])),
                 "id" => text(&network["Id"]).starts_with(value),
                 _ => [("driver", "bridge"), ("scope", "local"), ("type", "custom")]
                     .contains(&(key, value)),
@@ -248,6 +252,8 @@ impl Reader {
         let reader = self.clone();
         let own = stream::iter(past).chain(later.take_until(tokio::time::sleep(left))).filter_map(
             move |event| {
+                let public = event.public.as_deref().filter(|_| reader.project().is_none());
+                let event = public.unwrap_or(&event);
                 let is_wanted = reader.sees(&event.app)
                     && event.matches(&query)
                     && until.is_none_or(|until| event.at <= until);

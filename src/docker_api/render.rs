@@ -1,10 +1,15 @@
 //! Writes replicas and cluster networks as Docker's JSON. Pure.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use muster_model::catalog::{EngineLocation, Entry, EntryState};
 use muster_model::{Health, SECRET_COMMAND_LABEL, WallSeconds, sha256_hex};
+
+/// Prefixes of the variables from which nginx-proxy and its companion learn about sites.
+const PROXY_VARIABLES: [&str; 3] = ["VIRTUAL_", "LETSENCRYPT_", "ACME_"];
 
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -169,6 +174,32 @@ pub(crate) fn network(name: &str) -> Value {
         "EnableIPv6": false, "IPAM": {"Driver": "default", "Config": []}, "Internal": false, "Attachable": false,
         "Ingress": false, "Containers": {}, "Options": {}, "Labels": {},
     })
+}
+
+/// Returns an inspected container as other projects see it: without the labels of its image, and with only these of its
+/// own. The labels of muster stay.
+pub(crate) fn with_labels(all: &Value, labels: &BTreeMap<String, String>) -> Value {
+    let mut all = all.clone();
+    let config = &mut all["Config"];
+    let own = config["Labels"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| key.starts_with("muster."));
+    let public = labels.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
+    config["Labels"] =
+        Map::from_iter(own.map(|(key, value)| (key.clone(), value.clone())).chain(public)).into();
+    let is_for_proxy = |line: &&Value| PROXY_VARIABLES.iter().any(|it| text(line).starts_with(it));
+    config["Env"] = items(&config["Env"]).filter(|line| !is_for_proxy(line)).cloned().collect();
+    all
+}
+
+/// Returns a replica that is not in the catalog. A member may have chosen its labels, so it has none for proxies.
+pub(crate) fn unlisted(all: &Value) -> Value {
+    let labels = all["Config"]["Labels"].as_object().into_iter().flatten();
+    let compose = labels.filter(|(key, _)| key.starts_with("com.docker.compose."));
+    let compose = compose.map(|(key, value)| (key.clone(), text(value).to_owned()));
+    with_labels(all, &compose.chain([("traefik.enable".to_owned(), "false".to_owned())]).collect())
 }
 
 fn has_secret_command(all: &Value) -> bool {

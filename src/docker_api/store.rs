@@ -26,7 +26,34 @@ pub(crate) struct Replica {
     pub(crate) entry: Entry,
     /// As `docker inspect` shows it.
     pub(crate) json: Value,
+    /// What the sockets of other projects show instead, if members control it.
+    public: Option<Arc<Self>>,
     has_details: bool,
+}
+
+impl Replica {
+    fn new(entry: &Entry, json: Value, has_details: bool) -> Self {
+        let public = entry.public_labels.as_ref().map(|labels| {
+            let json = render::with_labels(&json, labels);
+            Arc::new(Self { entry: entry.clone(), json, public: None, has_details })
+        });
+        Self { entry: entry.clone(), json, public, has_details }
+    }
+
+    /// Returns it as the sockets of other projects show it.
+    pub(crate) fn public(self: &Arc<Self>) -> Arc<Self> {
+        Arc::clone(self.public.as_ref().unwrap_or(self))
+    }
+
+    fn events(&self, actions: &[String], at: Timestamp) -> impl Iterator<Item = Event> {
+        actions.iter().map(move |action| Event {
+            public: self
+                .public
+                .as_ref()
+                .map(|it| Box::new(Event::new(action, &it.entry, &it.json, at))),
+            ..Event::new(action, &self.entry, &self.json, at)
+        })
+    }
 }
 
 /// Replicas by container id.
@@ -117,17 +144,16 @@ impl Store {
                     Some(entry),
                     fetched.is_some(),
                 );
-                changes.extend(actions.iter().map(|action| Event::new(action, entry, &json, now)));
-                Arc::new(Replica { entry: entry.clone(), json, has_details: details.is_some() })
+                let replica = Replica::new(entry, json, details.is_some());
+                changes.extend(replica.events(&actions, now));
+                Arc::new(replica)
             });
             state.replicas.insert(id.clone(), new);
         }
         state.details.retain(|_, details| details.is_none());
         for old in previous.values() {
             let actions = events::actions(Some(&old.entry), None, false);
-            changes.extend(
-                actions.iter().map(|action| Event::new(action, &old.entry, &old.json, now)),
-            );
+            changes.extend(old.events(&actions, now));
         }
         for event in changes.into_iter().map(Arc::new) {
             state.history.push_back(Arc::clone(&event));

@@ -8,7 +8,7 @@ use hyper::Method;
 use serde_json::Value;
 
 use crate::reads::Reader;
-use crate::render::{items, text};
+use crate::render::{self, items, text};
 use crate::store::Store;
 use crate::{Paths, events, http, routes};
 use muster_model::catalog::{Catalog, EngineLocation, Entry, EntryState};
@@ -21,6 +21,7 @@ fn entry(app: &str, state: EntryState) -> Entry {
         engine: EngineLocation::Unsupported,
         image: "web:1".into(),
         labels: [("tier".into(), "front".into())].into(),
+        public_labels: None,
         state,
         health: Health::None,
         networks: [("proxy".into(), Some([10, 0, 0, 2].into())), (format!("{app}_default"), None)]
@@ -145,5 +146,42 @@ fn every_readiness_change_reloads_proxies() {
         (Some(&ready), None, "die stop destroy"),
     ] {
         assert_eq!(events::actions(old, new, false).join(" "), expected);
+    }
+}
+
+#[tokio::test]
+async fn expensive_filters_are_refused() {
+    let names =
+        |count, pattern: &str| serde_json::json!({"name": vec![pattern; count]}).to_string();
+    for (filters, expected) in [
+        (names(64, "^/shop-web-[0-9]+$"), Ok(1)),
+        (names(1, "("), Ok(0)),
+        (names(65, "a"), Err(400)),
+        (names(1, "(a{999}){99}"), Err(400)),
+        (names(1, &"a".repeat(257)), Err(400)),
+        (names(1500, "(a{999}){99}"), Err(400)),
+    ] {
+        let encoded: String = url::form_urlencoded::byte_serialize(filters.as_bytes()).collect();
+        let listed = as_shop(&format!("/containers/json?filters={encoded}")).await;
+        assert_eq!(
+            listed.map(|body| items(&body.parse().unwrap()).count()),
+            expected,
+            "{filters:.40}"
+        );
+    }
+}
+
+#[test]
+fn other_projects_see_neither_image_labels_nor_proxy_variables() {
+    let details = serde_json::json!({"Config": {
+        "Labels": {"muster.app": "shop", "traefik.http.routers.a.service": "api@internal"},
+        "Env": ["VIRTUAL_HOST=bank.test", "LANG=C"],
+    }});
+    let own = render::inspect("a1", &entry("shop", EntryState::Running), Some(&details));
+    let closed = [("traefik.enable".to_owned(), "false".to_owned())].into();
+    for shown in [render::with_labels(&own, &closed), render::unlisted(&own)] {
+        let labels = serde_json::json!({"muster.app": "shop", "traefik.enable": "false"});
+        assert_eq!(shown["Config"]["Labels"], labels);
+        assert_eq!(shown["Config"]["Env"], serde_json::json!(["LANG=C"]));
     }
 }

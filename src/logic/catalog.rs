@@ -79,6 +79,7 @@ fn entry(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option
         },
         image: deployment.container.image.clone(),
         labels: labels(view, plan, assignment, &deployment),
+        public_labels: None,
         state: state(status, view.serves(assignment) && !view.accepts_connections(assignment)),
         health: health(view, plan, assignment, status),
         networks: networks(view, assignment, &deployment, status)?,

@@ -30,6 +30,9 @@ pub struct Entry {
     pub image: String,
     /// Labels from the file, and those that Docker Compose would add.
     pub labels: BTreeMap<String, String>,
+    /// If members control it, the only labels that sockets of other projects show, besides those of muster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_labels: Option<BTreeMap<String, String>>,
     /// Its state.
     pub state: EntryState,
     /// Only [`Health::None`] or [`Health::Healthy`] if it may get traffic.

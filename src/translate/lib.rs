@@ -225,6 +225,7 @@ fn translate_within_limits(
     secret_variables::attach(project, &mut revision, &builds, &mut notes);
     names::add_notes(project, &revision, &mut notes);
     files::add_notes(project, &mut notes);
+    extensions::egress::add_notes(project, &revision, &mut notes);
     addresses::check(project, &mut notes);
     let (notes, refusals) = notes.into_parts();
     let foreground = Foreground::of(project);

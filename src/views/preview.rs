@@ -2,13 +2,14 @@
 
 mod build_revision;
 mod causes;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::build_revision::{SubmitOptions, check_restored, next_revision, unseal};
 use self::causes::Causes;
+use self::settings::{backups, egress, jobs, ports, sites};
 pub use crate::deprecated::preview::*;
-use crate::ingress::configured;
 use muster_api::{Action, ApiError, Change, PlanPreview};
 use muster_logic::core::Core;
 use muster_logic::plan::plan;
@@ -16,8 +17,8 @@ use muster_logic::plan::reload::{differs_in_files, reload_of};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::moves::ordered;
 use muster_model::{
-    AppName, Assignment, Intent, Plan, PublishedPort, ReplicaId, Revision, RevisionId,
-    SealedRevision, ServiceName, Waiting, WallSeconds,
+    AppName, Assignment, Intent, Plan, ReplicaId, Revision, RevisionId, SealedRevision,
+    ServiceName, Waiting, WallSeconds,
 };
 
 /// Returns the effects of a submit, sorted for display. Empty if there are none.
@@ -50,7 +51,11 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
     changes.extend(jobs(running, revision));
     changes.extend(running.into_iter().flat_map(|old| sites(old, revision)));
     changes.extend(running.into_iter().flat_map(|old| backups(old, revision)));
+    changes.extend(running.into_iter().flat_map(|old| egress(old, revision)));
     changes.extend(ports(running.map(|old| &**old), revision));
+    if changes.is_empty() && revision.intent == Intent::Run {
+        changes.extend(running.and_then(|old| settings::others(old, revision)));
+    }
     changes
 }
 
@@ -307,87 +312,6 @@ fn objects(view: &ClusterView<'_>, old: Option<&Revision>, new: &Revision) -> Ve
         };
         if volume.as_ref().is_none_or(is_deleted) {
             changes.push(change(Action::Remove, subject, "no longer needed"));
-        }
-    }
-    changes
-}
-
-/// Returns added, removed and changed jobs.
-fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
-    let change = |action, name: &ServiceName, reason: &str| {
-        change_without_host(action, format!("job {name}"), reason)
-    };
-    let mut changes = Vec::new();
-    for (name, job) in new.jobs.iter().filter(|(_, job)| job.one_off_of().is_none()) {
-        let Some((old, before)) = old.and_then(|old| Some((old, old.jobs.get(name)?))) else {
-            changes.push(change(Action::Create, name, "new"));
-            continue;
-        };
-        if old.container_hash(name) != new.container_hash(name) {
-            let reason = "its spec changed, which affects future runs";
-            changes.push(change(Action::Replace, name, reason));
-        } else if (before.manual, &before.schedule) != (job.manual, &job.schedule) {
-            changes.push(change(Action::Replace, name, "its schedule or `manual` changed"));
-        }
-    }
-    let gone = old.into_iter().flat_map(|old| &old.jobs);
-    let gone =
-        gone.filter(|(name, job)| !new.jobs.contains_key(*name) && job.one_off_of().is_none());
-    changes.extend(gone.map(|(name, _)| change(Action::Remove, name, "no longer needed")));
-    changes
-}
-
-/// Returns the services whose sites change. That replaces no container, but may remove a login.
-fn sites(old: &Revision, new: &Revision) -> Vec<Change> {
-    let changed = new.deployments.iter().filter(|(name, now)| {
-        old.deployments.get(*name).is_some_and(|before| {
-            before.routes.iter().map(configured).ne(now.routes.iter().map(configured))
-        })
-    });
-    let reason = "its routes or their settings changed";
-    changed
-        .map(|(name, _)| change_without_host(Action::Replace, format!("sites of {name}"), reason))
-        .collect()
-}
-
-/// Returns the services and volumes whose `x-backup` changes. That replaces no container, but may end their backups.
-fn backups(old: &Revision, new: &Revision) -> Vec<Change> {
-    let services = new.deployments.iter().filter(|(name, now)| {
-        old.deployments.get(*name).is_some_and(|before| before.backup != now.backup)
-    });
-    let services = services.map(|(name, now)| (name.to_string(), now.backup.volumes.skip));
-    let volumes = new.volumes.iter().filter(|(key, now)| {
-        old.volumes.get(*key).is_some_and(|before| before.backup != now.backup)
-    });
-    let volumes = volumes.map(|(_, now)| (now.name.clone(), now.backup.skip));
-    let change = |(name, is_off)| {
-        let reason = if is_off { "it is no longer backed up" } else { "its `x-backup` changed" };
-        change_without_host(Action::Replace, format!("backups of {name}"), reason)
-    };
-    services.chain(volumes).map(change).collect()
-}
-
-/// Returns added and removed published ports.
-fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
-    let ports = |revision: Option<&Revision>| -> BTreeSet<(ServiceName, PublishedPort)> {
-        let deployments = revision.into_iter().flat_map(|r| &r.deployments);
-        let ports = deployments
-            .flat_map(|(name, d)| d.ports.iter().map(|port| (name.clone(), port.clone())));
-        ports.collect()
-    };
-    let (before, after) = (ports(old), ports(Some(new)));
-    let mut changes = Vec::new();
-    for (action, ports, reason) in [
-        (Action::Create, Vec::from_iter(after.difference(&before)), "leads to"),
-        (Action::Remove, Vec::from_iter(before.difference(&after)), "led to"),
-    ] {
-        for ports in ports.chunk_by(|a, b| a.0 == b.0) {
-            for range in muster_model::PortRange::group(ports.iter().map(|(_, port)| port)) {
-                let protocol = range.first.protocol.as_str();
-                let subject = format!("port {}/{protocol}", range.published());
-                let reason = format!("{reason} `{}` port {}", ports[0].0, range.targets());
-                changes.push(change_without_host(action, subject, &reason));
-            }
         }
     }
     changes

@@ -136,7 +136,7 @@ fn member_only_gets_variables_of_the_project_and_granted_ones() {
             anna.write("compose.yaml", &file(&format!("$${{muster-secret:{name}}}")));
             anna.exits("up", 1).stderr.replace(name, "NAME")
         });
-        assert!(refusals[0].contains("has no stored variable"), "{refusals:?}");
+        assert!(refusals[0].contains("may not use the variable `NAME`"), "{refusals:?}");
         assert!(refusals.iter().all(|one| *one == refusals[0]), "{refusals:?}");
 
         host.write("compose.yaml", &file("${SMTP}"));

@@ -7,7 +7,10 @@ mod support;
 
 mod access {
     mod dashboard;
+    mod egress;
     mod projects;
+    mod proxies;
+    mod reading;
     mod sessions;
 }
 

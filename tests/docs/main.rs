@@ -7,3 +7,4 @@ mod commands;
 mod examples;
 mod markdown;
 mod reference;
+mod security;

@@ -3,7 +3,6 @@
 
 pub(crate) mod confine;
 pub(crate) mod egress;
-mod entries;
 pub(crate) mod limits;
 pub(crate) mod volumes;
 
@@ -11,8 +10,6 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
-pub(crate) use self::entries::source_name;
-use self::entries::{entries, roles_of};
 use super::audit::AuditChange;
 use super::operators::check_name;
 use crate::cluster::Cluster;
@@ -28,6 +25,9 @@ use muster_logic::state::State;
 use muster_model::{
     AppName, Egress, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role,
 };
+use muster_projects::exposure;
+pub(crate) use muster_projects::roles::source_name;
+use muster_projects::roles::{entries, roles_of};
 
 /// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
 const MEMBERS_MAX: usize = 200;
@@ -72,7 +72,7 @@ impl Projects for Agent {
             Some(role) => format!("project grant {app} {name} {role}"),
             None => format!("project revoke {app} {name}"),
         };
-        let result = self.change_role(&cluster, app, name, role).await;
+        let result = noting_new(&cluster, app, self.change_role(&cluster, app, name, role)).await;
         self.audited(principal, what, result).await
     }
 
@@ -83,7 +83,7 @@ impl Projects for Agent {
         request: SetLimits,
     ) -> Result<ProjectChanged, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.change_limits(&cluster, app, request).await;
+        let result = noting_new(&cluster, app, self.change_limits(&cluster, app, request)).await;
         let new = result.as_ref().map(|changed| format_limits(changed.project.limits));
         let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
         self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
@@ -97,7 +97,7 @@ impl Projects for Agent {
         SetEgress { egress }: SetEgress,
     ) -> Result<ProjectChanged, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.change_egress(&cluster, app, egress).await;
+        let result = noting_new(&cluster, app, self.change_egress(&cluster, app, egress)).await;
         let what = format!("project limit {app} --egress {}", egress.as_str());
         self.audited(principal, what, result).await
     }
@@ -140,6 +140,10 @@ impl Agent {
         // Before the role exists. Viewers run no code, so their role must not cut off a running app.
         if role >= Some(ProjectRole::Deployer) {
             notes.extend(self.restrict_egress(cluster, app).await?);
+            let app = app.clone();
+            let hidden =
+                move |core: &Core| exposure::advice(core.state(), core.state().winner(&app)?);
+            notes.extend(cluster.core.on_snapshot(hidden).await?);
         }
         let stored = self.write_role(cluster, app, name, role).await?;
         let app = app.clone();
@@ -200,6 +204,30 @@ impl Agent {
         };
         cluster.core.query(query).await
     }
+}
+
+/// Makes a change to a project, and notes if that created it: its name may be misspelt.
+async fn noting_new(
+    cluster: &Cluster,
+    app: &AppName,
+    change: impl Future<Output = Result<ProjectChanged, ApiError>>,
+) -> Result<ProjectChanged, ApiError> {
+    let app = app.clone();
+    let note = move |core: &Core| {
+        find(core.state(), &app).is_none().then(|| {
+            let all = select(core.state(), |_| true);
+            let otherwise = "run `muster project ls` to see all projects";
+            let hint = did_you_mean(app.as_str(), all.keys().map(AppName::as_str), otherwise);
+            Advice {
+                message: format!("project `{app}` is new, and has no app yet"),
+                hint: Some(hint),
+            }
+        })
+    };
+    let note = cluster.core.query(note).await?;
+    let mut changed = change.await?;
+    changed.notes.extend(note);
+    Ok(changed)
 }
 
 /// Returns a project without its members.

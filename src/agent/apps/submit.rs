@@ -26,7 +26,6 @@ pub(crate) use self::runs::check_extras;
 use tracing::Instrument;
 
 use crate::access::audit::AuditChange;
-use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::handle::{Agent, with_short_timeout};
 use crate::volumes::locate::{LocatedData, PathOrigin};
@@ -42,6 +41,8 @@ use muster_model::{
     WallSeconds, limits,
 };
 use muster_monitoring::spans;
+use muster_projects::exposure;
+use muster_projects::sharing::shared_apps;
 use muster_swarm::Actor;
 use muster_updates::databases;
 use muster_views as views;
@@ -81,6 +82,9 @@ impl Agent {
             if request.snapshot.is_some() {
                 return Err(forbidden("only operators can take or restore snapshots"));
             }
+            if request.command.starts_with("volume ") {
+                return Err(forbidden("only operators can move or protect volumes"));
+            }
             principal.me(self).await?.require_submit(&request.revision)?;
             // What a member may keep depends on the revision that is replaced, so it must not change in between.
             let current = self.current_id(cluster, &request.revision).await?;
@@ -112,7 +116,8 @@ impl Agent {
             return Err(ApiError::user(message).hint_if(hint));
         }
         (request.revision, request.located) = (found.0.revision, true);
-        if request.revision.origin.host.as_str().is_empty() {
+        let is_from_file = request.revision.origin.host.as_str().is_empty();
+        if is_from_file {
             let mut revision = unseal(&request.revision)?;
             revision.origin.host = cluster.host.clone();
             request.revision = revision.into();
@@ -120,7 +125,15 @@ impl Agent {
         if let Some(revision) = self.with_platforms(cluster, &request.revision).await? {
             request.revision = revision.into();
         }
-        self.submit_persistently(cluster, principal, &request).await
+        let app = &request.revision.app;
+        if principal.member().is_some() {
+            self.record_sharing(cluster, app).await?;
+        }
+        let submitted = self.submit_persistently(cluster, principal, &request).await?;
+        if is_from_file && principal.member().is_none() && request.revision.intent == Intent::Run {
+            self.end_sharing(cluster, app).await;
+        }
+        Ok(submitted)
     }
 
     /// Returns the effects of a submit, and why it would be rejected.
@@ -162,7 +175,14 @@ impl Agent {
             if is_from_folder && !preview.changes.is_empty() {
                 preview.notes.extend(views::sources::advice(core.state(), &app));
             }
-            if !is_member {
+            if shared_apps(core.state()).contains(&app) {
+                preview.notes.extend(exposure::advice(core.state(), &found.0.revision));
+            }
+            if is_member {
+                preview
+                    .notes
+                    .extend(muster_projects::removal_advice(core.state(), &found.0.revision));
+            } else {
                 preview.notes.extend(views::protection::advice(&core.view(), &found.0.revision));
                 preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
             }
@@ -191,7 +211,7 @@ impl Agent {
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
         let (revision, unset) = cluster.with_variables(principal, revision, from.clone()).await?;
-        let (revision, unusable) = self.resolve(cluster, principal, revision).await?;
+        let (revision, unusable, tags) = self.resolve(cluster, principal, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.
         check_size(cluster, &principal.me(self).await?.redact(revision.clone())).await?;
         let refusals = self.project_violations(cluster, principal, &revision, from).await?;
@@ -199,6 +219,8 @@ impl Agent {
             // The remaining checks would leak details of host files and other projects to a member.
             return Ok(Validation::Forbidden(first.clone(), others.to_vec()));
         }
+        // Up to here, nothing has contacted a registry or another host, or read a file.
+        let revision = self.pin_from_registry(cluster, revision, tags).await?;
         let origin = PathOrigin::new(&cluster.host, principal, &revision, folder);
         // Both query other hosts. In parallel, a hanging host costs its timeout only once.
         let (data, refusals) = tokio::try_join!(
@@ -237,7 +259,7 @@ impl Agent {
         // Fails for settings of a newer version, which this one cannot check.
         let requested = unseal(sealed)?;
         let refused =
-            move |core: &Core| confine::violations(core.state(), &requested, from.as_ref());
+            move |core: &Core| muster_projects::violations(core.state(), &requested, from.as_ref());
         cluster.core.on_snapshot(refused).await
     }
 

@@ -15,6 +15,8 @@ use muster_docker_api::{Feeder, Paths, peers};
 use muster_logic::catalog::{catalog, needs_socket, sockets};
 use muster_logic::core::Core;
 use muster_model::{Failure, NetworkIntent};
+use muster_projects::exposure;
+use muster_projects::sharing::shared_apps;
 
 /// Minimum interval between catalogs, as changes come in bursts.
 const DEBOUNCE_WINDOW: Duration = Duration::from_millis(100);
@@ -95,9 +97,18 @@ pub(crate) async fn run(
             } else {
                 !sockets(&core.view()).is_empty()
             };
-            (version, is_due.then(|| catalog(&core.view())))
+            // Members choose how many labels there are to check, so that must not hold up the core.
+            let is_deferred = is_due && !shared_apps(core.state()).is_empty();
+            (version, (is_due && !is_deferred).then(|| catalog(&core.view())), is_deferred)
         };
-        let Ok((version, catalog)) = cluster.core.query(read).await else { return };
+        let Ok((version, mut catalog, is_deferred)) = cluster.core.query(read).await else {
+            return;
+        };
+        if is_deferred {
+            let restricted = cluster.core.on_snapshot(|core| exposure::catalog(&core.view())).await;
+            let Ok(restricted) = restricted else { return };
+            catalog = Some(restricted);
+        }
         let feed = async {
             let Some(catalog) = catalog else { return Ok(()) };
             if !is_forwarding {

@@ -159,6 +159,18 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> CliResult {
     Ok(Outcome::Done)
 }
 
+/// Warns if the containers of a project only reach the internet, which its first deployer brings about. The change
+/// has been made by then, so an error here must not hide its result.
+pub(crate) async fn warn_if_restricted(app: &AppName, context: &Context) {
+    let project = context.client().project(app).await;
+    if project.is_ok_and(|project| project.egress == Some(Egress::Internet)) {
+        context.printer.warn(&format!(
+            "containers of `{app}` reach the internet, but not the LAN or the hosts; to allow that, run \
+             `muster project limit {app} --egress any`"
+        ));
+    }
+}
+
 /// Egress comes first, so that nothing changes if the agent is too old for it.
 async fn set_limits(
     app: &AppName,

@@ -10,7 +10,7 @@ use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
 use muster_api::{DeployTokenRequest, RemoveToken, TokenRequest, TokenView};
-use muster_model::{AppName, Egress};
+use muster_model::AppName;
 use muster_swarm::{DeployToken, Token, TokenError};
 
 /// Create tokens for new hosts and CI jobs; list and revoke tokens and invitations
@@ -106,15 +106,7 @@ async fn create_for_ci(
     let request = DeployTokenRequest { app, name, ttl_seconds: ttl.as_secs() };
     let (client, app) = (context.client(), &request.app);
     let issued = client.create_deploy_token(&request).await?;
-    // The token may be the first deployer of the project. It must be shown even if this request fails.
-    let projects = client.projects().await.unwrap_or_default();
-    let project = projects.iter().find(|project| project.app == *app);
-    if project.is_some_and(|project| project.egress == Some(Egress::Internet)) {
-        context.printer.warn(&format!(
-            "containers of `{app}` reach the internet, but not the LAN or the hosts; to allow that, run \
-             `muster project limit {app} --egress any`"
-        ));
-    }
+    super::project::warn_if_restricted(app, context).await;
     if context.json {
         return context.finish_with_json(&issued);
     }

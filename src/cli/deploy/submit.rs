@@ -102,12 +102,12 @@ pub(crate) fn show_plan(preview: &PlanPreview, context: &Context) -> Result<(), 
 pub(crate) fn print_plan(preview: &PlanPreview, context: &Context) -> CliResult {
     if context.json {
         context.printer.json(preview)?;
-    } else if preview.changes.is_empty() {
-        context.printer.say(&format!("app `{}`: nothing would change", preview.app));
-    } else {
+    } else if !preview.changes.is_empty() {
         context.printer.data(&show::plan(&preview.changes, printer::stdout_width()))?;
         let summary = show::plan_summary(&preview.changes);
         context.printer.say(&format!("app `{}`: {summary}", preview.app));
+    } else if preview.refusals.is_empty() {
+        context.printer.say(&format!("app `{}`: nothing would change", preview.app));
     }
     show_notes(preview, context);
     check_refusals(preview)?;

@@ -5,3 +5,5 @@ pub mod middlewares;
 mod projects;
 pub mod proxies;
 pub mod sites;
+
+pub use self::projects::member_apps;

@@ -47,11 +47,13 @@ impl<'a> Project<'a> {
 }
 
 /// Returns the apps that a member or a confined Git source can deploy, or has deployed last.
-pub(super) fn member_apps(state: &State) -> BTreeSet<AppName> {
+pub fn member_apps(state: &State) -> BTreeSet<AppName> {
     let granted = state.stored().filter_map(|(name, _)| {
         if name.kind == StoredKind::Git {
             let source: Value = state.stored_json(name)?;
-            return (source["settings"]["confined"] == true).then(|| AppName::new(&name.name));
+            // A suffix follows the name of the app.
+            let app = AppName::new(name.name.split('.').next()?);
+            return (source["settings"]["confined"] == true).then_some(app);
         }
         match (name.kind == StoredKind::Project).then(|| state.stored_json(name))?? {
             ProjectEntry::Role { app, role, .. } => (role >= ProjectRole::Deployer).then_some(app),

@@ -21,6 +21,8 @@ mod stored;
 mod traefik;
 mod values;
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use self::budget::Budget;
@@ -107,6 +109,13 @@ impl<'a> Reader<'a> {
         }
         found
     }
+}
+
+/// Returns host names and wildcards that include all hosts for which a rule of Traefik can match, and whether all its
+/// conditions are known. Returns `None` if it cannot be parsed.
+pub fn rule_hosts(rule: &str) -> Option<(BTreeSet<String>, bool)> {
+    let rule = rule::parse(rule, "").ok()?;
+    Some((conditions::hosts(&rule.matcher), rule.unsupported.is_none()))
 }
 
 /// Returns the value of `x-ingress`, unless it is switched off.

@@ -1,6 +1,7 @@
 //! Names the settings that cause a replica to be replaced.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use crate::history::differences;
 use muster_api::Difference;
@@ -34,15 +35,20 @@ impl<'a> Causes<'a> {
             .filter(|difference| difference.service.as_ref() == Some(&then.replica.service));
         let keys: Vec<&str> =
             own.map(|difference| difference.key.as_str()).filter(|key| !key.is_empty()).collect();
-        let named = keys.iter().take(NAMED_MAX).map(|key| format!("`{key}`"));
-        let named = named.collect::<Vec<_>>().join(", ");
-        match keys.len() {
-            // The cause may be the network, a volume, or a service that shares its network.
-            0 => "its spec changed".to_owned(),
-            count if count > NAMED_MAX => {
-                format!("{named} and {} more changed", count - NAMED_MAX)
-            }
-            _ => format!("{named} changed"),
+        // The cause may be the network, a volume, or a service that shares its network.
+        name_changed(&keys).unwrap_or_else(|| "its spec changed".to_owned())
+    }
+}
+
+/// Says which keys have changed, unless there are none.
+pub(super) fn name_changed(keys: &[impl Display]) -> Option<String> {
+    let named =
+        Vec::from_iter(keys.iter().take(NAMED_MAX).map(|key| format!("`{key}`"))).join(", ");
+    match keys.len() {
+        0 => None,
+        count if count > NAMED_MAX => {
+            Some(format!("{named} and {} more changed", count - NAMED_MAX))
         }
+        _ => Some(format!("{named} changed")),
     }
 }

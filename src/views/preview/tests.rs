@@ -302,7 +302,8 @@ fn replicas_that_only_get_new_secrets_are_reloaded() {
         ]
     );
     assert!(shown("new", None).iter().all(|(_, reload, _)| !reload));
-    assert!(shown("old", Some("SIGHUP")).is_empty(), "a signal alone changes nothing");
+    let [(_, reload, reason)] = &shown("old", Some("SIGHUP"))[..] else { panic!("not one change") };
+    assert!(!reload && reason.starts_with("`web.x-reload"), "no replica changes: {reason}");
 }
 
 #[test]

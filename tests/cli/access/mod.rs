@@ -3,6 +3,7 @@
 mod bad_requests;
 mod confined_git;
 mod deploy_tokens;
+mod egress;
 pub(crate) mod operators;
 pub(crate) mod projects;
 mod reading;

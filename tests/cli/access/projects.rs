@@ -205,3 +205,15 @@ fn first_deployer_restricts_egress_unless_an_operator_has_chosen() {
         assert!(is_restricted("wiki") && created.contains("--egress any"), "{created}");
     });
 }
+
+#[test]
+fn misspelt_project_is_pointed_out() {
+    isolated(|| {
+        let host = cluster();
+        for command in ["limit blgo --egress any", "limit blob --ports 1", "grant bloq anna viewer"]
+        {
+            host.run(&format!("project {command}")).assert_exit(0, "is new, and has no app yet");
+        }
+        assert!(!host.succeeds("project limit blog --ports 1").stderr.contains("is new"));
+    });
+}

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{Advice, ApiError, StoredChanged};
 use muster_logic::network::egress::project_egress;
 use muster_logic::state::State;
-use muster_model::{AppName, Egress, ProjectEgress, ProjectEntry, ProjectRole, StoredKind};
+use muster_model::{AppName, Egress, ProjectEgress, ProjectEntry, ProjectRole};
+use muster_projects::roles::entries;
 
 impl Agent {
     /// Restricts a project that is about to get its first deployer or confined Git source, unless it has a setting.
@@ -43,8 +43,7 @@ impl Agent {
 
 /// Returns the projects in which members or confined Git sources can run code.
 pub(crate) fn shared_projects(state: &State) -> BTreeSet<AppName> {
-    let entries = read_all(state, StoredKind::Project).into_values();
-    let granted = entries.filter_map(|entry| match entry {
+    let granted = entries(state).filter_map(|entry| match entry {
         ProjectEntry::Role { app, role, .. } => (role >= ProjectRole::Deployer).then_some(app),
         ProjectEntry::Limits { .. } | ProjectEntry::Volumes { .. } => None,
     });

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::entries::entries;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, Volumes};
@@ -13,6 +12,7 @@ use muster_logic::core::Core;
 use muster_logic::placement::quota::Quota;
 use muster_logic::state::State;
 use muster_model::{AppName, ProjectEntry};
+use muster_projects::roles::entries;
 
 /// Interval between measurements. Docker reads the size of every file in every volume.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(300);

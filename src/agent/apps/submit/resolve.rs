@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
-use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::errors::refusal;
 use crate::handle::Agent;
@@ -17,27 +16,37 @@ use muster_logic::placement::{hardware, image_pins, lans};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby;
 use muster_model::{DockerSocket, Intent, Liveness, Revision, SealedRevision, normal_reference};
+use muster_projects::complete::{keep_paths, limit_sockets};
 use muster_updates::databases;
 use muster_views::preview::unseal;
 
 impl Agent {
-    /// Returns the completed revision, and why it cannot run.
+    /// Returns the completed revision, why it cannot run, and the tags for [`Agent::pin_from_registry`]. Only reads the
+    /// cluster's state.
     pub(super) async fn resolve(
         &self,
         cluster: &Cluster,
         principal: &Principal,
         sealed: SealedRevision,
-    ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
-        if sealed.intent != Intent::Run {
-            return Ok((cluster.with_middlewares(principal, sealed).await?, Vec::new()));
+    ) -> Result<(SealedRevision, Vec<Refusal>, BTreeSet<String>), ApiError> {
+        let is_member = principal.member().is_some();
+        if sealed.intent != Intent::Run && !is_member {
+            return Ok((
+                cluster.with_middlewares(principal, sealed).await?,
+                Vec::new(),
+                BTreeSet::new(),
+            ));
         }
-        let (mut revision, is_member) = (unseal(&sealed)?, principal.member().is_some());
+        let mut revision = unseal(&sealed)?;
         let complete = move |core: &Core| {
             let view = core.view();
             middlewares::prepare(core.state(), &mut revision, is_member);
-            confine::limit_sockets(core.state(), &mut revision, is_member);
+            limit_sockets(core.state(), &mut revision, is_member);
             if is_member {
-                confine::keep_paths(core.state(), &mut revision);
+                keep_paths(core.state(), &mut revision);
+            }
+            if revision.intent != Intent::Run {
+                return (revision.into(), Vec::new(), BTreeSet::new());
             }
             lans::resolve(&view, &mut revision);
             let refusals =
@@ -59,19 +68,18 @@ impl Agent {
                 !core.facts().has_image(&normal_reference(tag))
                     && view.image_sources(tag).is_empty()
             });
-            (revision, refusals, tags)
+            (revision.into(), refusals, tags)
         };
-        let (revision, refusals, tags) = cluster.core.on_snapshot(complete).await?;
-        Ok((self.pin_from_registry(cluster, revision, tags).await?.into(), refusals))
+        cluster.core.on_snapshot(complete).await
     }
 
     /// Pins the tags that no host has to their digests in the registry.
-    async fn pin_from_registry(
+    pub(super) async fn pin_from_registry(
         &self,
         cluster: &Cluster,
-        mut revision: Revision,
+        sealed: SealedRevision,
         tags: BTreeSet<String>,
-    ) -> Result<Revision, ApiError> {
+    ) -> Result<SealedRevision, ApiError> {
         let lookups = tags.into_iter().map(|tag| async {
             let login = login(&cluster.core, &tag).await;
             let found = self.registry_cache.get_or_fetch(&*self.engine, &tag, login.as_ref()).await;
@@ -79,11 +87,12 @@ impl Agent {
         });
         let digests: BTreeMap<_, _> = join_all(lookups).await.into_iter().flatten().collect();
         if digests.is_empty() {
-            return Ok(revision);
+            return Ok(sealed);
         }
+        let mut revision = unseal(&sealed)?;
         let pin = move |core: &Core| {
             image_pins::pin(&core.view(), &mut revision, &digests);
-            revision
+            revision.into()
         };
         cluster.core.on_snapshot(pin).await
     }

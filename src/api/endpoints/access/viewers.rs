@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use crate::StoredChanged;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 
 endpoints! {
     impl Backend {

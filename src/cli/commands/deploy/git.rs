@@ -115,6 +115,9 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
         GitRequest { app: Some(app.clone()), branch: Some(branch), known_hosts, ..request };
     let accepted = client.set_git(&request).await?;
     stored::report(accepted.stored, &format!("the Git source of `{app}` is stored"), context);
+    if args.confined {
+        crate::commands::project::warn_if_restricted(&app, context).await;
+    }
     args.wait.until_done(&app, accepted, context).await
 }
 

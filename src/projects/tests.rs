@@ -1,9 +1,20 @@
 //! What members may deploy, from Compose files.
 
-use super::*;
+mod labels;
+mod mutations;
+mod owners;
+
+use crate::complete::limit_sockets;
+use crate::owners::Owners;
+use crate::requests::{check_console, check_run};
+use crate::sharing::Sharing;
+use crate::violations;
 use muster_compose::{LoadOptions, load};
 use muster_logic::testing::{Cluster, app, bind};
-use muster_model::{Deployment, Extras, FileSpec, MountSource, SealedRevision, WallSeconds};
+use muster_model::{
+    Deployment, Extras, FileSpec, MountSource, Revision, SealedRevision, StoredChange, StoredInfo,
+    Variant, WallSeconds,
+};
 use muster_translate::{Context, translate};
 
 /// Translates a file whose service `web` has `keys`, followed by `rest` at the top level.
@@ -30,6 +41,15 @@ fn shared() -> Cluster {
     cluster.submit(file("shop_eu", "x-ingress: '*.eu.example.org'", ""));
     cluster.submit(file("shop-api", "", ""));
     cluster
+}
+
+/// Stores what an agent does before it accepts a member's revision of `shop`.
+fn record_sharing(cluster: &mut Cluster) {
+    let Some(record) = Sharing::due(&cluster.state, &app()) else { return };
+    let json = serde_json::to_vec(&record).unwrap();
+    let info = StoredInfo { size: json.len() as u64, ..StoredInfo::default() };
+    let file = Some((info, data_encoding::BASE64.encode(&json)));
+    cluster.state.store(&StoredChange { name: Sharing::stored_name(&app()), file });
 }
 
 fn messages(cluster: &Cluster, requested: &Revision) -> Vec<String> {
@@ -119,7 +139,7 @@ fn resources_of_other_projects_are_refused() {
         (mounts, "volumes: {data: {driver_opts: {type: nfs, device: ':/x'}}}", "with the driver"),
         ("volumes: [eu_data:/a]", "volumes: {eu_data: }", "the volume `shop_eu_data`"),
         ("networks: [a]", "networks: {a: {external: true}}", "the external network `a`"),
-        ("networks: [a]", "networks: {a: {name: blog_default}}", "the network `blog_default`"),
+        ("networks: [a]", "networks: {a: {name: blog_other}}", "the network `blog_other`"),
         ("secrets: [a]", "secrets: {a: {external: true}}", "the cluster's secret `a`"),
         ("configs: [a]", "configs: {a: {external: true}}", "the cluster's config `a`"),
         ("x-ingress: blog.example.org", "", "whose host name another project serves"),
@@ -134,6 +154,8 @@ fn resources_of_other_projects_are_refused() {
     ] {
         check(&cluster, keys, rest, message);
     }
+    let joining = file("shop", "networks: [a]", "networks: {a: {name: blog_default}}");
+    check_any(&cluster, &joining, "the network `blog_default`, whose name");
 }
 
 #[test]
@@ -153,7 +175,8 @@ fn agents_only_send_requests_to_services_of_the_app() {
     check(&shared(), &rule("http://web:9090/metrics"), "", "");
     check(&shared(), &rule("http://example.org/metrics"), "", "which agents would request");
     for name in ["localhost", "127.0.0.1", "0x7f000001", "192.0.2.1"] {
-        let (url, service) = (format!("http://{name}:9911/"), format!("  '{name}': {{image: a}}"));
+        let (url, service) =
+            (format!("http://{name}:9911/"), format!("  '{name}': {{image: app-a}}"));
         let auth = format!("x-ingress: {{host: a.test, forward_auth: '{url}'}}");
         for keys in [rule(&url), auth] {
             check(&shared(), &keys, &service, "which agents would request");
@@ -228,12 +251,12 @@ fn updated_service_keeps_operator_grants() {
 #[test]
 fn project_only_builds_images_under_its_own_name() {
     let (cluster, app) = (shared(), app());
-    let neighbors = Neighbors::of(&cluster.state, &app);
-    assert!(neighbors.owns_image("shop-web:1"));
+    let owners = Owners::of(&cluster.state);
+    assert!(owners.may_build(&app, "shop-web:1"));
     for reference in ["nginx", "blog-web:1", "shop-api-web:1", "shop-x/web:1"] {
-        assert!(!neighbors.owns_image(reference), "{reference}");
+        assert!(!owners.may_build(&app, reference), "{reference}");
     }
-    assert!(neighbors.uses_image("docker.io/library/nginx:latest"));
+    assert!(owners.shares_tag(&app, "docker.io/library/nginx:latest"));
 }
 
 #[test]
@@ -264,7 +287,7 @@ fn api_only_paths_and_networks_are_refused() {
 const GUARDED: (&str, &str) = (
     "cap_add: [NET_ADMIN], networks: [private], x-ingress: {host: a.test, port: 80, \
      allow: [192.0.2.0/24], forward_auth: 'http://login:80/'}",
-    "  login: {image: a}\n  api: {image: b}\nnetworks: {private: {internal: true}}",
+    "  login: {image: app-a}\n  api: {image: app-b}\nnetworks: {private: {internal: true}}",
 );
 
 #[test]
@@ -286,14 +309,22 @@ fn locked_service_cannot_be_exposed() {
     check(&cluster, &keys.replace("allow: [192.0.2.0/24], ", ""), rest, locked);
     let metric = "x-autoscale: {max: 2, metrics: [{json: 'http://web/', path: n, per_replica: 1}]}";
     for (old, new, message) in [
-        ("image: b", "image: c, x-ingress: b.test", ""),
+        ("image: app-b", "image: app-c, x-ingress: b.test", ""),
         ("internal: true", "internal: false", locked),
-        ("image: a", "image: c", "may not change service `login`"),
-        ("image: b", "image: b, networks: [private]", "the network `shop_private` of service"),
-        ("image: b", "image: b, x-ingress: a.test/admin", "the host name `a.test` of service"),
-        ("image: b", "image: b, hostname: WEB", "the name `web` of service `web`"),
-        ("image: b", "image: b, hostname: login", "`api` with the `forward_auth` requests"),
-        ("image: b", &format!("image: b, {metric}"), "a URL of service `web`"),
+        ("image: app-a", "image: app-c", "may not change service `login`"),
+        (
+            "image: app-b",
+            "image: app-b, networks: [private]",
+            "the network `shop_private` of service",
+        ),
+        (
+            "image: app-b",
+            "image: app-b, x-ingress: a.test/admin",
+            "the host name `a.test` of service",
+        ),
+        ("image: app-b", "image: app-b, hostname: WEB", "the name `web` of service `web`"),
+        ("image: app-b", "image: app-b, hostname: login", "`api` with the `forward_auth` requests"),
+        ("image: app-b", &format!("image: app-b, {metric}"), "a URL of service `web`"),
         (
             "b}\nnetworks: {",
             "b, networks: [a]}\nnetworks: {a: {name: shop_private}, ",
@@ -313,10 +344,10 @@ fn lock_covers_pod_schedule_and_whole_volume() {
     let mut cluster = shared();
     let mount = "volumes: [{type: volume, source: data, target: /a, volume: {subpath: public}}]";
     let rest = format!(
-        "  vpn: {{image: a, privileged: true, network_mode: 'service:web', volumes: [data:/a]}}
-  api: {{image: a, {mount}}}
+        "  vpn: {{image: app-a, privileged: true, network_mode: 'service:web', volumes: [data:/a]}}
+  api: {{image: app-a, {mount}}}
 jobs:
-  clean: {{image: a, privileged: true, triggers: {{schedule: ['0 3 * * *']}}}}
+  clean: {{image: app-a, privileged: true, triggers: {{schedule: ['0 3 * * *']}}}}
 volumes: {{data: }}"
     );
     cluster.submit(file("shop", "", &rest));

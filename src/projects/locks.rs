@@ -1,29 +1,37 @@
-//! Finds the locked services of a revision, and what members could use to get around a lock. Pure.
+//! Finds the locked services of a revision, and what members could use to get around a lock.
 //!
 //! A service with [`escapes`] is locked: whoever changes it or runs a command in it controls the host. So are the other
 //! members of its pod, and the service that authorizes its requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::{Claim, has_image, may_equal, requested_urls, route_share};
-use super::escapes;
+use crate::claims::{Claim, requested_urls, route_share};
+use crate::names::{may_equal, tag_of};
+use crate::{escapes, labels};
 use muster_model::{
-    Deployment, Job, Mount, MountSource, Placement, Replicas, Revision, ScaleMetric, ServiceName,
-    host_matches,
+    Deployment, Job, Placement, Replicas, Revision, ScaleMetric, ServiceName, host_matches,
 };
 
 /// The network of services that name none. It is open to all of them.
 const DEFAULT_NETWORK: &str = "default";
 
 /// The locked services and jobs of a revision.
-pub(super) struct Locks<'r> {
+pub(crate) struct Locks<'r> {
     revision: &'r Revision,
     /// Why each is locked, as in "it has …". No list is empty.
     reasons: BTreeMap<&'r ServiceName, Vec<String>>,
 }
 
 impl<'r> Locks<'r> {
-    pub(super) fn of(revision: &'r Revision) -> Self {
+    pub(crate) fn of(revision: &'r Revision) -> Self {
+        Self::spreading_from(revision, |_| true)
+    }
+
+    /// Like [`Self::of`], but only services for which `spreads` holds pass their lock on. Each costs a pass over all others.
+    pub(crate) fn spreading_from(
+        revision: &'r Revision,
+        spreads: impl Fn(&ServiceName) -> bool,
+    ) -> Self {
         let own = revision.all_deployments();
         let own =
             own.map(|(name, deployment)| (name, escapes::in_deployment(revision, deployment)));
@@ -31,6 +39,9 @@ impl<'r> Locks<'r> {
         let mut locks = Self { revision, reasons };
         let mut waiting: Vec<&ServiceName> = locks.reasons.keys().copied().collect();
         while let Some(locked) = waiting.pop() {
+            if !spreads(locked) {
+                continue;
+            }
             for (other, reason) in locks.trusted_by(locked) {
                 locks.reasons.insert(other, vec![reason]);
                 waiting.push(other);
@@ -63,7 +74,7 @@ impl<'r> Locks<'r> {
     }
 
     /// Returns why a service or job is locked; empty if it is not.
-    pub(super) fn reasons(&self, service: &ServiceName) -> &[String] {
+    pub(crate) fn reasons(&self, service: &ServiceName) -> &[String] {
         self.reasons.get(service).map(Vec::as_slice).unwrap_or_default()
     }
 
@@ -71,17 +82,28 @@ impl<'r> Locks<'r> {
         self.reasons.keys().filter_map(|name| Some((*name, self.revision.deployment(name)?)))
     }
 
-    fn open(&self) -> impl Iterator<Item = (&'r ServiceName, &'r Deployment)> {
+    pub(crate) fn open(&self) -> impl Iterator<Item = (&'r ServiceName, &'r Deployment)> {
         self.revision.all_deployments().filter(|(name, _)| !self.reasons.contains_key(name))
     }
 
     /// Returns true if a locked service has an image.
-    pub(super) fn uses_image(&self, reference: &str) -> bool {
-        self.locked().any(|(_, deployment)| has_image(deployment, reference))
+    pub(crate) fn uses_image(&self, reference: &str) -> bool {
+        let mut containers = self.locked().flat_map(|(_, deployment)| deployment.containers());
+        containers.any(|container| tag_of(&container.image) == tag_of(reference))
+    }
+
+    /// Returns the names of the volumes that locked services mount, and of those that open ones do.
+    pub(crate) fn volumes(&self) -> [BTreeSet<&'r String>; 2] {
+        let names = |(_, deployment): (&ServiceName, &'r Deployment)| {
+            let specs =
+                deployment.volumes().into_iter().filter_map(|key| self.revision.volumes.get(key));
+            specs.map(|spec| &spec.name)
+        };
+        [self.locked().flat_map(names).collect(), self.open().flat_map(names).collect()]
     }
 
     /// Returns the `forward_auth` hosts of locked services that no service of the app answers to.
-    pub(super) fn outside_servers(&self) -> BTreeSet<(&'r ServiceName, String)> {
+    pub(crate) fn outside_servers(&self) -> BTreeSet<(&'r ServiceName, String)> {
         let all = self
             .locked()
             .flat_map(|(name, deployment)| auth_hosts(deployment).map(move |at| (name, at)));
@@ -91,11 +113,10 @@ impl<'r> Locks<'r> {
         all.filter(|(_, host)| !is_ours(host)).collect()
     }
 
-    /// Returns everything that the open services share with locked ones.
-    pub(super) fn claims(&self) -> BTreeSet<Claim> {
+    /// Returns everything but volumes that the open services share with locked ones.
+    pub(crate) fn claims(&self) -> BTreeSet<Claim> {
         let mut claims = BTreeSet::new();
         for (name, open) in self.open() {
-            claims.extend(open.mounts().filter_map(|mount| self.volume(mount)));
             for locked in self.locked() {
                 let shared = self.shared((name, open), locked).into_iter();
                 claims.extend(shared.map(|(what, detail)| self.claim(&what, locked.0, detail)));
@@ -108,19 +129,6 @@ impl<'r> Locks<'r> {
         let reason = self.reasons(locked).first().map_or("", String::as_str);
         let description = format!("{description} of service `{locked}`, which has {reason}");
         Claim { description, detail, hint: "remove it, or ask an operator".to_owned() }
-    }
-
-    /// Describes a mount of a volume that a locked service also mounts. Its files may decide what that service runs.
-    pub(super) fn volume(&self, mount: &Mount) -> Option<Claim> {
-        let MountSource::Volume { name: key, subpath, .. } = &mount.source else { return None };
-        let name_of = |key: &str| self.revision.volumes.get(key).map(|spec| &spec.name);
-        let name = name_of(key)?;
-        let (service, _) = self.locked().find(|(_, deployment)| {
-            deployment.volumes().into_iter().filter_map(name_of).any(|other| may_equal(name, other))
-        })?;
-        let access = if mount.read_only { "read" } else { "write" };
-        let what = format!("{access} access to the volume `{name}`");
-        Some(self.claim(&what, service, subpath.clone().unwrap_or_default()))
     }
 
     /// Returns how an open service reaches a locked one, or gets traffic that is meant for it, with [`Claim::detail`].
@@ -157,11 +165,28 @@ impl<'r> Locks<'r> {
         for port in open.ports.iter().filter(|port| numbers.contains(&port.published)) {
             add(format!("port {}", port.published), &format!("{port:?}"));
         }
+        let (own_labels, their_labels) = (&open.container.labels, &locked.container.labels);
+        let mut sites = labels::hosts(their_labels);
+        sites.extend(locked.routes.iter().flat_map(|route| route.hosts.clone()));
+        let is_theirs = |host: &&String| sites.iter().any(|site| overlap(site, host));
         for route in &open.routes {
-            let sites = || locked.routes.iter().flat_map(|route| &route.hosts);
-            for host in route.hosts.iter().filter(|host| sites().any(|site| overlap(site, host))) {
-                add(format!("the host name `{host}`"), &route_share(route));
+            if let Some(host) = route.hosts.iter().find(is_theirs) {
+                let hosts = Vec::from_iter(route.hosts.iter().filter(is_theirs));
+                add(
+                    format!("the host name `{host}`"),
+                    &format!("{hosts:?} {}", route_share(route)),
+                );
             }
+        }
+        let app = &self.revision.app;
+        let mut proxy_names = labels::claimed(app, locked_name, their_labels);
+        proxy_names.extend(labels::referenced(their_labels));
+        let name_in_labels =
+            labels::claimed(app, name, own_labels).intersection(&proxy_names).next().cloned();
+        let host_in_labels =
+            labels::hosts(own_labels).iter().find(is_theirs).map(|it| format!("labels for `{it}`"));
+        for what in name_in_labels.map(|it| it.to_string()).into_iter().chain(host_in_labels) {
+            add(what, &labels::fingerprint(own_labels));
         }
         for url in requested_urls(open) {
             if host_of(url).is_some_and(|host| self.answers_to(locked_name, locked, &host)) {
@@ -182,7 +207,8 @@ impl<'r> Locks<'r> {
 /// Returns the names under which other containers and the agents find a service, in lower case.
 fn names<'d>(name: &'d ServiceName, deployment: &'d Deployment) -> impl Iterator<Item = String> {
     let aliases = deployment.networks.values().flat_map(|attachment| &attachment.aliases);
-    let further = aliases.chain(&deployment.container.hostname).map(String::as_str);
+    let further = aliases.chain(&deployment.container.hostname).chain(&deployment.container_name);
+    let further = further.map(String::as_str);
     further.chain([name.as_str()]).map(str::to_ascii_lowercase)
 }
 
@@ -203,7 +229,7 @@ fn overlap(one: &str, other: &str) -> bool {
 
 /// Returns true if a service or job is the same in both revisions, with its networks and volumes, except for what
 /// `scale`, `restart`, `stop` and `rollout` change. Everything else is compared, so a new setting is locked.
-pub(super) fn is_unchanged(
+pub(crate) fn is_unchanged(
     service: &ServiceName,
     current: &Revision,
     requested: &Revision,

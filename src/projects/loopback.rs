@@ -6,7 +6,7 @@ use url::Host;
 
 /// Returns the address that a host name stands for without any lookup: it is a literal in any notation, or a name of
 /// the loopback.
-pub(super) fn fixed_address(host: &str) -> Option<IpAddr> {
+pub(crate) fn fixed_address(host: &str) -> Option<IpAddr> {
     match Host::parse(host).ok()? {
         Host::Ipv4(address) => Some(address.into()),
         Host::Ipv6(address) => Some(address.into()),

@@ -1,11 +1,11 @@
-//! Finds the settings that give a container control over its host, or access to the host's files. Pure.
+//! Finds the settings that give a container control over its host, or access to the host's files.
 //!
 //! The settings of a container are destructured, so that a new one has to be reviewed here before the code compiles.
 
 use muster_model::{
-    ContainerSpec, DOCKER_API_LABEL, Deployment, DockerSocket, Extras, FileSpec, Hook,
+    ContainerSpec, DOCKER_API_LABEL, Deployment, DockerSocket, Extras, FileSpec, Hook, Hooks,
     IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL, Mount, MountSource, ONE_OFF_LABEL, PULL_INTERVAL_LABEL,
-    Revision, Tuning, clean_path, leaves_volume,
+    Revision, ServiceRules, Tuning, clean_path, leaves_volume,
 };
 
 /// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
@@ -15,18 +15,43 @@ const PRIORITY_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 /// Security options that only take permissions away.
 const SAFE_OPTIONS: [&str; 3] =
     ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
+/// Mount options that only affect the tmpfs itself.
+const TMPFS_OPTIONS: [&str; 21] = [
+    "",
+    "defaults",
+    "rw",
+    "ro",
+    "exec",
+    "noexec",
+    "suid",
+    "nosuid",
+    "dev",
+    "nodev",
+    "atime",
+    "noatime",
+    "nodiratime",
+    "relatime",
+    "strictatime",
+    "size",
+    "mode",
+    "uid",
+    "gid",
+    "nr_inodes",
+    "noswap",
+];
 
 /// Returns what gives a one-off container access to its host, as in "it has …".
-pub(super) fn in_run(revision: &Revision, extras: &Extras) -> Vec<String> {
-    let (mounts, cap_add) = (extras.mounts.clone(), extras.cap_add.clone());
-    let labels = extras.labels.clone();
+pub(crate) fn in_run(revision: &Revision, extras: &Extras) -> Vec<String> {
+    let (mounts, cap_add, labels) =
+        (extras.mounts.clone(), extras.cap_add.clone(), extras.labels.clone());
     in_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
 }
 
 /// Returns the same for a service or job.
-pub(super) fn in_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
+pub(crate) fn in_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
     let containers = deployment.containers().flat_map(|spec| in_container(revision, spec));
-    let hooks = deployment.backup.before.iter().chain(&deployment.backup.after);
+    let ServiceRules { before, after, volumes: _ } = &deployment.backup;
+    let hooks = before.iter().chain(after);
     let mut found: Vec<String> = containers.chain(privileged_hook(hooks)).collect();
     found.sort();
     found.dedup();
@@ -51,13 +76,15 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         logging,
         oom_score_adj,
         tuning,
-        hooks,
+        hooks: Hooks { post_start, pre_stop, pre_start: _ },
         lans,
         // Shared with other projects, but without access to the host: see `claims`.
         device_requests: _,
+        image: _,
+        hostname: _,
+        secret_variables: _,
         // Docker only accepts those of the container's own namespaces.
         sysctls: _,
-        image: _,
         pull_policy: _,
         command: _,
         entrypoint: _,
@@ -65,7 +92,6 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         user: _,
         group_add: _,
         working_dir: _,
-        hostname: _,
         domainname: _,
         health: _,
         resources: _,
@@ -84,8 +110,6 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         stdin_once: _,
         expose: _,
         templates: _,
-        // Checked when their values are added.
-        secret_variables: _,
     } = container;
     let options = security_opt.iter().filter(|one| !SAFE_OPTIONS.contains(&one.as_str()));
     let priorities = ulimits.keys().filter(|name| PRIORITY_ULIMITS.contains(&name.as_str()));
@@ -114,7 +138,7 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         unless_allowed("runtime", runtime.as_ref(), &["runc"]),
         unless_allowed("logging.driver", logging.as_ref().map(|(driver, _)| driver), &LOG_DRIVERS),
         oom_score_adj.filter(|score| *score < 0).map(|score| format!("`oom_score_adj: {score}`")),
-        privileged_hook(hooks.post_start.iter().chain(&hooks.pre_stop)),
+        privileged_hook(post_start.iter().chain(pre_stop)),
     ];
     (single.into_iter().flatten())
         .chain(cap_add.iter().map(|capability| format!("`cap_add: {capability}`")))
@@ -176,29 +200,45 @@ fn abbreviate(option: &str) -> &str {
 }
 
 fn privileged_hook<'h>(mut hooks: impl Iterator<Item = &'h Hook>) -> Option<String> {
-    hooks.any(|hook| hook.privileged).then(|| "a hook with `privileged: true`".to_owned())
+    let is_privileged =
+        |Hook { privileged, command: _, user: _, working_dir: _, environment: _ }: &Hook| {
+            *privileged
+        };
+    hooks.any(is_privileged).then(|| "a hook with `privileged: true`".to_owned())
 }
 
 fn host_path(revision: &Revision, mount: &Mount) -> Option<String> {
-    match &mount.source {
+    let Mount { source, target: _, read_only: _ } = mount;
+    match source {
         MountSource::Bind { path, .. } => Some(format!("a mount of the host path `{path}`")),
         MountSource::Volume { subpath: Some(path), .. } if leaves_volume(path) => {
             Some(format!("the `subpath` `{path}`, which is outside of its volume"))
         }
-        MountSource::Volume { name, .. } => {
+        MountSource::Volume { name, nocopy: _, subpath: _ } => {
             let spec = revision.volumes.get(name)?;
             // `//server/share` is on a file server.
             let is_disk = |device: &&String| device.starts_with('/') && !device.starts_with("//");
             let disk = spec.driver_opts.get("device").filter(is_disk).cloned();
             Some(format!("a volume on the host path `{}`", spec.bound_path().or(disk)?))
         }
-        MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+        MountSource::Tmpfs { options, size: _, mode: _ } => {
+            let mut all = options.iter().flat_map(|options| options.split(','));
+            let unknown = all.find(|option| {
+                !TMPFS_OPTIONS.contains(&option.split_once('=').map_or(*option, |(key, _)| key))
+            });
+            unknown.map(|option| format!("the `tmpfs` option `{option}`"))
+        }
+        MountSource::Anonymous => None,
     }
 }
 
-/// Agents write the files of a folder to the host by their path below the folder.
+/// Agents write files to the host: those of a folder by their path below the folder.
 fn stray_file(file: &FileSpec) -> Option<String> {
-    let is_regular = file.target.starts_with('/') && clean_path(&file.target) == file.target;
-    let is_stray = file.mount.is_some() && !is_regular;
-    is_stray.then(|| format!("a file with the irregular path `{}`", file.target))
+    // `claims` checks `external`.
+    let FileSpec { target, mount, mode, external: _, content: _, uid: _, gid: _, secret: _ } = file;
+    let is_regular = target.starts_with('/') && clean_path(target) == *target;
+    if mount.is_some() && !is_regular {
+        return Some(format!("a file with the irregular path `{target}`"));
+    }
+    (mode & 0o6000 != 0).then(|| format!("the setuid or setgid file `{target}`"))
 }
