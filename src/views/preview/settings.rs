@@ -90,19 +90,23 @@ pub(super) fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
     changes
 }
 
-/// Returns the networks whose `x-egress` changes. That applies to running containers, and may open the LAN to them.
+/// Returns the services that their networks begin or cease to keep away from the LAN. That applies to running containers.
 pub(super) fn egress(old: &Revision, new: &Revision) -> Vec<Change> {
-    let changed = new.networks.iter().filter(|(key, now)| {
-        old.networks.get(*key).is_some_and(|before| before.egress != now.egress)
-    });
-    let change = |(_, now): (_, &muster_model::NetworkSpec)| {
-        let reason = match now.egress.is_any() {
-            true => "`x-egress` no longer keeps it away from the LAN",
-            false => "`x-egress` now keeps it away from the LAN",
-        };
-        change_without_host(Action::Replace, format!("network {}", now.name), reason)
+    let is_open = |revision: &Revision, name: &ServiceName| {
+        let deployment = revision.deployment(name)?;
+        let mut networks = deployment.networks.keys().filter_map(|key| revision.networks.get(key));
+        let is_open = networks.any(|spec| spec.egress.is_any() && !spec.internal);
+        (!deployment.networks.is_empty()).then_some(is_open)
     };
-    changed.map(change).collect()
+    let change = |(name, _)| {
+        let reason = match (is_open(old, name)?, is_open(new, name)?) {
+            (false, true) => "its networks no longer keep it away from the LAN",
+            (true, false) => "its networks now keep it away from the LAN",
+            (false, false) | (true, true) => return None,
+        };
+        Some(change_without_host(Action::Replace, format!("egress of {name}"), reason))
+    };
+    new.all_deployments().filter_map(change).collect()
 }
 
 /// Names the settings that differ, for a plan that would otherwise be empty.

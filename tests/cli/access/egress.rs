@@ -15,9 +15,14 @@ fn plan_shows_changes_that_replace_no_container() {
         host.sandbox.write("compose.yaml", &file("", ""));
         host.succeeds("up");
         for (text, reason) in [
-            (file("", "networks: {default: {x-egress: internet}}"), "now keeps it away"),
-            (file("", ""), "no longer keeps it away"),
-            (file("deploy: {update_config: {parallelism: 3}}", ""), "parallelism` changed"),
+            (file("", "networks: {default: {x-egress: internet}}"), "now keep it away"),
+            (file("", ""), "no longer keep it away"),
+            (file("", "networks: {default: {internal: true}}"), "now keep it away"),
+            (file("", "  db: {image: 'nginx:1.27'}"), "no longer keep it away"),
+            (
+                file("deploy: {update_config: {parallelism: 3}}", "  db: {image: 'nginx:1.27'}"),
+                "parallelism` changed",
+            ),
         ] {
             host.sandbox.write("compose.yaml", &text);
             let plan = host.run("plan");
