@@ -22,7 +22,7 @@ const FILE: &str = r#"services:
 jobs:
   hello:
     image: python:3.11-slim
-    command: ["python3", "-c", "print('key', open('/run/secrets/key').read())"]
+    command: ["python3", "-c", "print('key', open('/run/secrets/key').read().upper())"]
     secrets: [key]
     triggers: { manual: true }
 secrets:
@@ -41,7 +41,8 @@ fn served(cluster: &Cluster, host: &str) -> String {
 
 fn check_job_secret(cluster: &Cluster) {
     let ran = cluster.muster("h1", &["job", "run", "hello", "--wait", "-p", "vault"]).success();
-    assert!(ran.contains(SECRET), "{ran}");
+    // Logs mask the secret as it is.
+    assert!(ran.contains(&SECRET.to_uppercase()), "{ran}");
 }
 
 #[test]
