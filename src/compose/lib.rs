@@ -387,6 +387,7 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
     let files = !options.skip.env_files;
     env_files::resolve(&mut project, working, &spans, files, &mut loader.report);
     project.secret_values = std::mem::take(&mut loader.report.secrets.values);
+    project.decrypter.keys = loader.report.secrets.keys.clone().unwrap_or_default();
     project.sealed_files = loader.report.sealed.clone().unwrap_or_default();
     project.inputs = Arc::new(std::mem::take(&mut loader.report.inputs));
     Some((project, spans))

@@ -101,6 +101,9 @@ pub struct Project {
     /// Values of the encrypted variables that the project may refer to.
     #[serde(skip)]
     pub secret_values: crate::secrets::SecretValues,
+    /// Decrypts the files that it names.
+    #[serde(skip)]
+    pub decrypter: crate::secrets::Decrypter,
     /// Whether it was loaded with [`crate::load_sealed`], so that the files that it names must not be read.
     #[serde(skip)]
     pub is_sealed: bool,

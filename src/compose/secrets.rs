@@ -9,11 +9,11 @@ pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use muster_sops::{KEY_VARIABLE, Keys};
+pub use muster_sops::{KEY_VARIABLE, Keys, has_ciphertext};
 
 pub(crate) use self::encrypted::read_if_encrypted;
 pub(crate) use self::placement::check_placement;
-pub use self::values::{Locked, SecretValues};
+pub use self::values::{Decrypter, Locked, SecretValues};
 use crate::diagnostic::Diagnostic;
 use crate::source::Report;
 
@@ -27,7 +27,7 @@ pub struct SecretSources {
     pub of_cluster: BTreeSet<String>,
     /// Names of the stored variables for single projects, by project.
     pub of_projects: BTreeMap<String, BTreeSet<String>>,
-    /// Keys for encrypted env files.
+    /// Keys for encrypted files.
     pub keys: Keys,
 }
 

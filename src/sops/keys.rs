@@ -1,10 +1,12 @@
-//! Finds age keys where SOPS looks for them. Files are only read when something is decrypted.
+//! Finds age keys where SOPS looks for them. Files are only read, and commands run, when something is decrypted.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
 
 use age::{Decryptor, Identity, pq, x25519};
 use data_encoding::BASE64;
@@ -13,16 +15,19 @@ use crate::SopsError;
 
 /// The variable that contains keys.
 pub const KEY_VARIABLE: &str = "SOPS_AGE_KEY";
+/// The variable with a command that prints keys.
+const COMMAND_VARIABLE: &str = "SOPS_AGE_KEY_CMD";
 /// Maximum number of bytes that are read from a file of keys.
 const FILE_MAX: u64 = 1 << 20;
 
 /// Sources of age keys. The default has none.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys {
     text: String,
     named_file: Option<PathBuf>,
     /// Need not exist.
     default_file: Option<PathBuf>,
+    command: Option<String>,
 }
 
 impl fmt::Debug for Keys {
@@ -38,15 +43,16 @@ impl Keys {
         Self { text, ..Self::default() }
     }
 
-    /// Uses `SOPS_AGE_KEY`, `SOPS_AGE_KEY_FILE` and `sops/age/keys.txt` in the user's configuration folder.
+    /// Uses `SOPS_AGE_KEY`, `SOPS_AGE_KEY_FILE`, `sops/age/keys.txt` in the user's configuration folder, and
+    /// `SOPS_AGE_KEY_CMD`.
     pub fn from_environment(environment: &BTreeMap<String, String>) -> Self {
         let variable = |name: &str| environment.get(name).filter(|value| !value.is_empty());
-        let home = || variable("HOME").map(|home| Path::new(home).join(".config"));
-        let configuration = variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home);
+        let configuration = configuration_folder(std::env::consts::OS, environment);
         Self {
             text: variable(KEY_VARIABLE).cloned().unwrap_or_default(),
             named_file: variable("SOPS_AGE_KEY_FILE").map(PathBuf::from),
             default_file: configuration.map(|folder| folder.join("sops/age/keys.txt")),
+            command: variable(COMMAND_VARIABLE).cloned(),
         }
     }
 
@@ -55,15 +61,25 @@ impl Keys {
     /// # Errors
     ///
     /// If none fits and a source is unusable.
-    pub(crate) fn unwrap_any(&self, wrapped: &[&String]) -> Result<Option<Vec<u8>>, SopsError> {
+    pub(crate) fn unwrap_any(
+        &self,
+        wrapped: &[&String],
+        recipients: &[&String],
+    ) -> Result<Option<Vec<u8>>, SopsError> {
         let default_file = self.default_file.iter().filter(|path| path.exists());
         let files = self.named_file.iter().chain(default_file);
-        let files = files.map(|path| (path.display().to_string(), read(path)));
+        let files = files.map(|path| {
+            (path.display().to_string(), read(path).map_err(|error| error.to_string()))
+        });
+        let printed = self.command.iter().flat_map(|command| {
+            recipients
+                .iter()
+                .map(|recipient| (COMMAND_VARIABLE.to_owned(), run(command, recipient)))
+        });
+        let own = [(KEY_VARIABLE.to_owned(), Ok(self.text.clone()))];
         let mut problem = None;
-        for (place, text) in
-            [(KEY_VARIABLE.to_owned(), Ok(self.text.clone()))].into_iter().chain(files)
-        {
-            let identities = text.map_err(|error| error.to_string()).and_then(|text| parse(&text));
+        for (place, text) in own.into_iter().chain(files).chain(printed) {
+            let identities = text.and_then(|text| parse(&text));
             match identities {
                 Ok(identities) => {
                     if let Some(key) = wrapped.iter().find_map(|one| unwrap(one, &identities)) {
@@ -80,6 +96,46 @@ impl Keys {
         }
         problem.map_or(Ok(None), Err)
     }
+}
+
+/// Follows `os.UserConfigDir` of Go, except that SOPS also honours `XDG_CONFIG_HOME` on macOS.
+pub(crate) fn configuration_folder(
+    os: &str,
+    environment: &BTreeMap<String, String>,
+) -> Option<PathBuf> {
+    // Windows ignores the case of names.
+    let is_named =
+        |key: &str, name: &str| key == name || os == "windows" && key.eq_ignore_ascii_case(name);
+    let folder = |name: &str| {
+        let (_, value) =
+            environment.iter().find(|(key, value)| is_named(key, name) && !value.is_empty())?;
+        Some(PathBuf::from(value))
+    };
+    let below_home = match os {
+        "windows" => return folder("APPDATA"),
+        "macos" => "Library/Application Support",
+        _ => ".config",
+    };
+    folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(below_home)))
+}
+
+/// Returns the output of a command. It runs once for each recipient, since a password manager may ask each time.
+fn run(command: &str, recipient: &str) -> Result<String, String> {
+    type Outputs = BTreeMap<(String, String), Result<String, String>>;
+    static OUTPUTS: Mutex<Outputs> = Mutex::new(BTreeMap::new());
+    let output = || {
+        let words = shell_words::split(command).map_err(|error| error.to_string())?;
+        let (program, args) = words.split_first().ok_or("it is empty")?;
+        let mut child = Command::new(program);
+        child.args(args).env("SOPS_AGE_RECIPIENT", recipient).stderr(Stdio::inherit());
+        let output = child.output().map_err(|error| format!("cannot run `{program}`: {error}"))?;
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            false => Err(format!("`{program}` failed with {}", output.status)),
+        }
+    };
+    let mut outputs = OUTPUTS.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    outputs.entry((command.to_owned(), recipient.to_owned())).or_insert_with(output).clone()
 }
 
 fn read(path: &Path) -> io::Result<String> {

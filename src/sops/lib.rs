@@ -1,19 +1,20 @@
-//! Decrypts env files that [SOPS](https://getsops.io) has encrypted with age, in memory. Does not interpret their text.
+//! Decrypts files that [SOPS](https://getsops.io) has encrypted with age, in memory.
 //!
-//! SOPS encrypts each value of a file named `*.env`, and any other file as a whole. A message authentication code (MAC)
-//! covers all values. No error contains a key or a decrypted text.
+//! SOPS encrypts each value of an env, YAML, JSON or INI file, and any other file as a whole. A message authentication
+//! code (MAC) covers all values. No error contains a key or a decrypted text.
 
 mod cipher;
+mod document;
+mod files;
+mod ini;
 mod keys;
+mod metadata;
 
-use std::collections::BTreeMap;
-
-use data_encoding::HEXUPPER;
-use serde_json::Value;
-use sha2::{Digest, Sha256, Sha512};
-
-use self::cipher::{DataKey, ENCRYPTED_PREFIX};
+use self::cipher::ENCRYPTED_PREFIX;
+use self::document::Node;
+pub use self::files::{decrypt_file, has_ciphertext};
 pub use self::keys::{KEY_VARIABLE, Keys};
+use self::metadata::Metadata;
 
 /// Start of the names of SOPS's own entries in an env file.
 const METADATA_PREFIX: &str = "sops_";
@@ -32,7 +33,7 @@ pub enum SopsError {
         /// What is wrong with it.
         reason: String,
     },
-    /// It needs another kind of key, or several keys.
+    /// It needs another kind of key, such as an SSH key, or several keys.
     #[error("it is not encrypted for a single age key")]
     OtherKeys,
     /// It is YAML, INI, or JSON with other fields.
@@ -73,12 +74,11 @@ impl SopsError {
     }
 }
 
-/// A file that SOPS wrote.
+/// An env file that SOPS wrote.
 #[derive(Debug)]
 pub struct EncryptedFile {
     content: Content,
-    /// By flattened name, such as `age__list_0__map_enc`.
-    metadata: BTreeMap<String, String>,
+    metadata: Metadata,
 }
 
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl EncryptedFile {
         // SOPS writes LF, and keeps a CR as part of a value. If its own lines have one, Git has converted the file.
         let is_converted =
             text.split('\n').any(|line| line.starts_with(METADATA_PREFIX) && line.ends_with('\r'));
-        let (mut entries, mut metadata) = (Vec::new(), BTreeMap::new());
+        let (mut entries, mut metadata) = (Vec::new(), Vec::new());
         for (index, line) in text.split('\n').enumerate() {
             let line = line.strip_suffix('\r').filter(|_| is_converted).unwrap_or(line);
             if line.trim().is_empty() || line.starts_with('#') {
@@ -133,26 +133,14 @@ impl EncryptedFile {
             entries.push(field.is_none().then(|| (name.to_owned(), value.clone())));
             metadata.extend(field.map(|field| (field.to_owned(), value)));
         }
-        Self::new(Content::Entries(entries), metadata)
+        Ok(Self { content: Content::Entries(entries), metadata: Metadata::new(metadata)? })
     }
 
     fn parse_whole(text: &str) -> Result<Self, SopsError> {
-        let json: Value =
-            serde_json::from_str(text).map_err(|_| SopsError::Damaged("its JSON".to_owned()))?;
-        let has_other_fields = json.as_object().is_none_or(|fields| fields.len() > 2);
-        let data = json["data"].as_str().filter(|_| !has_other_fields);
-        let mut metadata = BTreeMap::new();
-        for (name, value) in json["sops"].as_object().into_iter().flatten() {
-            flatten(name.clone(), value, &mut metadata);
-        }
-        Self::new(Content::Whole(data.ok_or(SopsError::OtherFormat)?.to_owned()), metadata)
-    }
-
-    fn new(content: Content, metadata: BTreeMap<String, String>) -> Result<Self, SopsError> {
-        match ["mac", "lastmodified"].iter().all(|name| metadata.contains_key(*name)) {
-            true => Ok(Self { content, metadata }),
-            false => Err(SopsError::Damaged("its metadata".to_owned())),
-        }
+        let mut document = Node::from_json(text)?;
+        let metadata = document.take_metadata();
+        let data = document.as_whole_file().ok_or(SopsError::OtherFormat)?.to_owned();
+        Ok(Self { content: Content::Whole(data), metadata: Metadata::new(metadata)? })
     }
 
     /// Returns the names of the encrypted entries. `None` if the names are encrypted, too.
@@ -178,56 +166,18 @@ impl EncryptedFile {
     ///
     /// If no key fits, or the file was changed without SOPS.
     pub fn decrypt(&self, keys: &Keys) -> Result<String, SopsError> {
-        let key = self.data_key(keys)?;
-        let covers_all =
-            self.metadata.get("mac_only_encrypted").is_none_or(|value| value != "true");
-        let mut mac = Sha512::new();
-        if !covers_all {
-            mac.update(Sha256::digest("sops"));
-        }
-        let mut open = |name: &str, value: &str| {
-            if !is_encrypted(value) {
-                mac.update(if covers_all { value } else { "" });
-                return Ok(value.to_owned());
-            }
-            let plain = key.decrypt(value, &format!("{name}:"));
-            let plain =
-                plain.ok_or_else(|| SopsError::Damaged(format!("the value of `{name}`")))?;
-            mac.update(&plain);
-            Ok(plain)
-        };
+        let mut reader = self.metadata.reader(keys)?;
         let text = match &self.content {
-            Content::Whole(data) => open("data", data)?,
+            Content::Whole(data) => reader.text(&["data"], data)?,
             Content::Entries(entries) => {
                 let lines = entries.iter().map(|entry| match entry {
-                    Some((name, value)) => Ok(line(name, &open(name, value)?)),
+                    Some((name, value)) => Ok(line(name, &reader.text(&[name], value)?)),
                     None => Ok("\n".to_owned()),
                 });
                 lines.collect::<Result<_, SopsError>>()?
             }
         };
-        let expected = key.decrypt(&self.metadata["mac"], &self.metadata["lastmodified"]);
-        match expected == Some(HEXUPPER.encode(&mac.finalize())) {
-            true => Ok(text),
-            false => Err(SopsError::Damaged("the MAC does not match, so the file".to_owned())),
-        }
-    }
-
-    fn data_key(&self, keys: &Keys) -> Result<DataKey, SopsError> {
-        let fields = |suffix: &str| -> Vec<&String> {
-            let of_age = self.metadata.iter().filter(|(name, _)| name.contains("age__list_"));
-            of_age.filter(|(name, _)| name.ends_with(suffix)).map(|(_, value)| value).collect()
-        };
-        let wrapped = fields("__map_enc");
-        // With several groups, each only has a share of the key.
-        let is_shared = self.metadata.keys().any(|name| name.starts_with("key_groups__list_1"));
-        if wrapped.is_empty() || is_shared {
-            return Err(SopsError::OtherKeys);
-        }
-        let recipients = fields("__map_recipient").into_iter().map(|one| format!("`{one}`"));
-        let key =
-            keys.unwrap_any(&wrapped)?.ok_or_else(|| SopsError::NoKey(recipients.collect()))?;
-        DataKey::new(&key).ok_or_else(|| SopsError::Damaged("its data key".to_owned()))
+        reader.verify().map(|()| text)
     }
 }
 
@@ -237,24 +187,6 @@ fn is_encrypted(value: &str) -> bool {
 
 fn line(name: &str, value: &str) -> String {
     format!("{name}={}\n", value.replace('\n', "\\n"))
-}
-
-/// Adds JSON metadata under the names that it has in env files.
-fn flatten(name: String, value: &Value, into: &mut BTreeMap<String, String>) {
-    match value {
-        Value::Object(fields) => {
-            fields
-                .iter()
-                .for_each(|(key, value)| flatten(format!("{name}__map_{key}"), value, into));
-        }
-        Value::Array(items) => {
-            for (index, item) in items.iter().enumerate() {
-                flatten(format!("{name}__list_{index}"), item, into);
-            }
-        }
-        Value::String(text) => _ = into.insert(name, text.clone()),
-        Value::Null | Value::Bool(_) | Value::Number(_) => _ = into.insert(name, value.to_string()),
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use super::files::content_of;
+use super::files::contents::read_for;
+use super::files::{content_of, encrypted};
 use super::scope::Scope;
 use muster_compose::project::{self, FileObject, Ulimit};
 
@@ -243,7 +244,18 @@ fn secrets(scope: &mut Scope<'_>, build: &project::Build) -> BTreeMap<String, Se
                 "define it with `file` or `environment`",
             )),
             Some(FileObject { file: Some(path), .. }) => {
-                Ok(SecretSource::File(scope.project.working_dir.join(path)))
+                let path = scope.project.working_dir.join(path);
+                let content = read_for(scope.project, &path).unwrap_or_default();
+                match encrypted::decrypt(scope, "build.secrets", &path, &content)
+                    .map(String::from_utf8)
+                {
+                    None => Ok(SecretSource::File(path)),
+                    Some(Ok(plain)) => Ok(SecretSource::Content(plain)),
+                    Some(Err(_)) => Err((
+                        format!("`{name}` is encrypted, and is not text"),
+                        "decrypt it before the build",
+                    )),
+                }
             }
             Some(object) => content_of(scope.project, object, |_| Ok(Vec::new()))
                 .map(|content| {

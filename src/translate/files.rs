@@ -1,6 +1,7 @@
 //! Configs and secrets. Their content is part of the revision.
 
 pub(crate) mod contents;
+pub(crate) mod encrypted;
 pub(crate) mod project_files;
 
 use std::path::Path;
@@ -35,6 +36,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Vec<FileSpec> {
     let (project, service) = (scope.project, scope.service);
     let configs = service.configs.iter().map(|wanted| (CONFIG, wanted, &project.configs));
     let secrets = service.secrets.iter().map(|wanted| (SECRET, wanted, &project.secrets));
+    crate::extensions::sops::check(scope);
     let mut files = Vec::new();
     for (kind, wanted, declared) in configs.chain(secrets) {
         let Some(object) = declared.get(&wanted.source) else {
@@ -68,6 +70,8 @@ fn file(
             return None;
         }
     };
+    let path = object.file.as_ref().map(|file| scope.project.working_dir.join(file));
+    let plain = path.and_then(|path| encrypted::decrypt(scope, kind.key, &path, &content));
     let target = wanted.target.as_deref().filter(|target| !target.is_empty());
     let target = target.unwrap_or(&wanted.source);
     let target = match target.starts_with('/') {
@@ -78,11 +82,11 @@ fn file(
     let gid = number(scope, kind, "gid", wanted.gid.as_deref())?;
     Some(FileSpec {
         target,
-        content: BASE64.encode(&content),
+        content: BASE64.encode(plain.as_ref().unwrap_or(&content)),
         uid,
         gid,
         mode: wanted.mode.unwrap_or(DEFAULT_MODE),
-        secret: kind.secret,
+        secret: kind.secret || plain.is_some(),
         external,
         mount: None,
     })

@@ -12,7 +12,7 @@ use muster_compose::inputs::{SealedFiles, key, write_variables};
 use muster_compose::project::Project;
 use muster_compose::secrets::SecretSources;
 use muster_compose::{Failed, LoadOptions, Loaded};
-use muster_model::{AppName, AppSource, SourceFile, SourceKind};
+use muster_model::{AppName, AppSource, SourceFile, SourceKind, sha256_hex};
 use muster_os::path::portable;
 
 /// The variable that keeps an app on one host.
@@ -70,6 +70,7 @@ pub fn capture(
         source.files.insert(stdin, file(SourceKind::Compose, content));
     }
     add_container_files(project, &mut source);
+    add_decrypted_hashes(project, translation, &mut source);
     with_portable_paths(source)
 }
 
@@ -143,6 +144,19 @@ fn add_container_files(project: &Project, source: &mut AppSource) {
             file.access = Some((entry.uid, entry.gid, entry.mode));
         }
         source.mounts.insert(mount);
+    }
+}
+
+/// Links encrypted files to their content in the revision, so that the source loads again without the key.
+fn add_decrypted_hashes(project: &Project, translation: &Translation, source: &mut AppSource) {
+    for (path, file) in &mut source.files {
+        let content = BASE64.decode(file.content.as_bytes()).unwrap_or_default();
+        let plain = project.decrypter.decrypt(Path::new(path), &content).ok().flatten();
+        let plain = plain.map(|plain| BASE64.encode(&plain));
+        // The hash of an env file would confirm a guess of values that the cluster does not have.
+        let plain =
+            plain.filter(|plain| translation.revision.files().any(|it| it.content == *plain));
+        file.decrypted = plain.map(|plain| sha256_hex(plain.as_bytes()));
     }
 }
 

@@ -188,9 +188,11 @@ fn encrypted_file_stays_encrypted_and_its_values_survive_an_edit() {
         let host = Host::initialized();
         host.write(
             "compose.yaml",
-            &web("nginx:1.27", "environment: {PASSWORD: 'a/${DB_PASSWORD}'}"),
+            &(web("nginx:1.27", "environment: {PASSWORD: 'a/${DB_PASSWORD}'}\n    secrets: [pw]")
+                + "secrets: {pw: {file: pw.txt}}"),
         );
         host.write(".env", ENCRYPTED);
+        host.write("pw.txt", crate::encrypted_files::PASSWORD);
         host.write("../.config/sops/age/keys.txt", KEY);
         host.succeeds("up");
         host.succeeds("project grant shop anna deployer");
@@ -199,6 +201,8 @@ fn encrypted_file_stays_encrypted_and_its_values_survive_an_edit() {
             assert!(!editor.open().to_string().contains("horse"));
             editor.edit("compose.yaml", from, to);
             await_password(&host, "shop", &format!("{to}correct-horse"));
+            let files = crate::secret_variables::created(&host, "shop").unwrap().files;
+            assert_eq!(files[0].content, data_encoding::BASE64.encode(b"correct horse"));
         }
         host.succeeds("config --source -o back");
         assert_eq!(read(&host, "back/.env"), ENCRYPTED);

@@ -74,6 +74,9 @@ pub struct SourceFile {
     /// The member who wrote such a file, and so gets all of it; empty for an operator. Set by the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// For an encrypted file, the hash of its content in the revision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decrypted: Option<String>,
     /// The owner, group and mode of a mounted file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<(u32, u32, u32)>,
@@ -121,6 +124,20 @@ impl AppSource {
                 file.hash = Some(sha256_hex(std::mem::take(&mut file.content).as_bytes()));
             }
         }
+    }
+
+    /// Returns the contents of the encrypted files in base64, as the revision has them.
+    pub fn decrypted_files<'r>(&self, revision: &'r Revision) -> BTreeMap<String, &'r String> {
+        let hashes =
+            self.files.iter().filter_map(|(path, file)| Some((path, file.decrypted.as_ref()?)));
+        let hashes = Vec::from_iter(hashes);
+        let own = revision.files().filter(|file| !hashes.is_empty() && file.external.is_none());
+        let contents = BTreeSet::from_iter(own.map(|file| &file.content)).into_iter();
+        let contents = BTreeMap::from_iter(contents.map(|it| (sha256_hex(it.as_bytes()), it)));
+        hashes
+            .into_iter()
+            .filter_map(|(path, hash)| Some((path.clone(), *contents.get(hash)?)))
+            .collect()
     }
 
     /// Reverses [`Self::deduplicate`]. Returns `None` if the revision lacks a content, or the result is too large.

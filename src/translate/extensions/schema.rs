@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Returns each key with its schema.
-pub(crate) fn keys() -> [(&'static str, &'static Value); 13] {
+pub(crate) fn keys() -> [(&'static str, &'static Value); 14] {
     [
         (affinity::KEY, &affinity::FORMAT.schema),
         (autoscale::KEY, &autoscale::FORMAT.schema),
@@ -17,6 +17,7 @@ pub(crate) fn keys() -> [(&'static str, &'static Value); 13] {
         (ingress::KEY, &ingress::extension::FORMAT.schema),
         (reload::KEY, &reload::FORMAT.schema),
         (rollout::KEY, &rollout::FORMAT.schema),
+        (sops::KEY, &sops::FORMAT.schema),
         (standby::KEY, &standby::FORMAT.schema),
         (update::KEY, &update::FORMAT.schema),
         (workload::KEY, &workload::FORMAT.schema),

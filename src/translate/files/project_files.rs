@@ -3,15 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use data_encoding::BASE64;
 
 use super::contents::read;
+use super::encrypted::{self, is_encrypted};
+use crate::extensions::sops::decrypts;
+use crate::scope::Scope;
 use crate::service::{as_service, steps_of};
 use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Service, VolumeMount};
+use muster_compose::secrets::{Locked, has_ciphertext};
 use muster_model::{FileSpec, clean_path, is_within, relative_to};
 use muster_os::Stat;
 use muster_os::path::is_absolute;
@@ -26,7 +30,6 @@ const INIT_SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
 const DATABASE_EXTENSIONS: [&str; 6] = ["db", "sqlite", "sqlite3", "rdb", "aof", "duckdb"];
 
 /// The project files of an app, read when a service first mounts them.
-#[derive(Debug)]
 pub(crate) struct ProjectFiles {
     /// Whether the command runs on a machine outside the cluster. No host has its files.
     remote: bool,
@@ -37,6 +40,8 @@ pub(crate) struct ProjectFiles {
     excluded: BTreeSet<String>,
     /// Cache of the files at each local path; `None` if they cannot be part of the revision.
     cache: BTreeMap<String, Option<Vec<Entry>>>,
+    /// Cache of the decrypted files.
+    pub(super) plaintexts: BTreeMap<PathBuf, Result<Option<Vec<u8>>, Locked>>,
     /// Number of bytes left for more files.
     bytes_left: usize,
 }
@@ -58,12 +63,16 @@ impl ProjectFiles {
     pub(crate) fn new(project: &Project, remote: bool, checkout: Option<&str>) -> Self {
         let folder = clean_path(&project.working_dir.to_string_lossy());
         let sealed = project.is_sealed.then(|| Arc::clone(&project.sealed_files));
-        let mounts = containers(project).flat_map(|container| project.mounts_of(&container));
+        let mounts = containers(project).flat_map(|container| {
+            let decrypts = decrypts(&container);
+            project.mounts_of(&container).into_iter().map(move |mount| (mount, decrypts))
+        });
         // Thousands of services may mount the same file.
         let mut seen = BTreeSet::new();
-        let mounts =
-            mounts.filter(|mount| seen.insert((source(mount), is_declared_read_only(mount))));
-        let written = mounts.filter_map(|mount| {
+        let mounts = mounts.filter(|(mount, decrypts)| {
+            seen.insert((source(mount), is_declared_read_only(mount), *decrypts))
+        });
+        let written = mounts.filter_map(|(mount, decrypts)| {
             let source = source(&mount)?;
             let is_inside = match checkout {
                 Some(root) => is_within(&source, root),
@@ -74,9 +83,16 @@ impl ProjectFiles {
                     let content = files.contents.get(&source);
                     let content = content.filter(|_| files.mounts.contains(&source));
                     is_declared_read_only(&mount)
-                        || content.is_some_and(|content| remote || content.starts_with(b"#!"))
+                        || content.is_some_and(|content| {
+                            remote
+                                || content.starts_with(b"#!")
+                                || decrypts && has_ciphertext(content)
+                        })
                 }
-                None => is_read_only(&mount, &source, remote),
+                None => {
+                    is_read_only(&mount, &source, remote)
+                        || decrypts && is_encrypted(Path::new(&source))
+                }
             };
             (!is_inside || !is_read_only()).then_some(source)
         });
@@ -85,31 +101,12 @@ impl ProjectFiles {
             excluded: written.collect(),
             sealed,
             cache: BTreeMap::new(),
+            plaintexts: BTreeMap::new(),
             bytes_left: TOTAL_BYTES_MAX,
         }
     }
 
-    /// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
-    pub(crate) fn for_mount(&mut self, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
-        let target = clean_path(&mount.target);
-        let file = |entry: &Entry| FileSpec {
-            target: match entry.name.as_str() {
-                "" => target.clone(),
-                name => format!("{target}/{name}"),
-            },
-            content: entry.content.clone(),
-            uid: entry.uid,
-            gid: entry.gid,
-            mode: entry.mode,
-            // They may contain passwords.
-            secret: true,
-            external: None,
-            mount: Some(target.clone()),
-        };
-        Some(self.entries(mount)?.iter().map(file).collect())
-    }
-
-    /// Returns the number and the size of the files that [`Self::for_mount`] would return.
+    /// Returns the number and the size of the files that [`for_mount`] would return.
     pub(crate) fn size_of(&mut self, mount: &VolumeMount) -> Option<(u64, u64)> {
         let entries = self.entries(mount)?;
         let size = |entry: &Entry| entry.content.len() + entry.name.len() + 2 * mount.target.len();
@@ -194,6 +191,30 @@ impl ProjectFiles {
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Some(entries)
     }
+}
+
+/// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
+pub(crate) fn for_mount(scope: &mut Scope<'_>, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
+    let (source, target) = (source(mount)?, clean_path(&mount.target));
+    let entries = scope.project_files.entries(mount)?.to_vec();
+    let file = |Entry { name, content, uid, gid, mode }| {
+        let below =
+            |top: &str| if name.is_empty() { top.to_owned() } else { format!("{top}/{name}") };
+        let bytes = BASE64.decode(content.as_bytes()).unwrap_or_default();
+        let plain = encrypted::decrypt(scope, "volumes", below(&source).as_ref(), &bytes);
+        FileSpec {
+            target: below(&target),
+            content: plain.map_or(content, |plain| BASE64.encode(&plain)),
+            uid,
+            gid,
+            mode,
+            // They may contain passwords.
+            secret: true,
+            external: None,
+            mount: Some(target.clone()),
+        }
+    };
+    Some(entries.into_iter().map(file).collect())
 }
 
 /// Returns the enabled services, the jobs, and the steps of both.

@@ -24,7 +24,7 @@ static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
 pub(super) struct Replay {
     pub(super) app: AppName,
     pub(super) secrets: SecretSources,
-    /// The revision that the source belongs to. It has the built images and the decrypted variables.
+    /// The revision that the source belongs to. It has the built images and the decrypted variables and files.
     pub(super) deployed: Option<SealedRevision>,
     /// The builds before an edit; `None` if they are the same, or unknown.
     pub(super) builds: Option<Vec<Build>>,
@@ -88,6 +88,10 @@ impl Replay {
         let values = containers.flat_map(|container| &container.secret_variables.values);
         for (id, value) in values.filter(|(id, _)| !is_stored_id(id)) {
             loaded.project.secret_values.0.insert(id.clone(), Ok(value.clone()));
+        }
+        for (path, content) in self.deployed.iter().flat_map(|it| source.decrypted_files(it)) {
+            let content = data_encoding::BASE64.decode(content.as_bytes()).ok();
+            loaded.project.decrypter.known.extend(content.map(|content| (path, content)));
         }
         // Bind mounts stay on their host, whichever one serves the editor. The rest is filled in on submit.
         let host = self.deployed.as_ref().map_or(HostId::new(""), |it| it.origin.host.clone());
