@@ -4,7 +4,9 @@ use muster_api::AppBackupsView;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::backups::coverage::describe;
 use muster_logic::volumes::running;
-use muster_model::{HostBackups, Liveness, SETTINGS_SNAPSHOT, VolumeBackup, definition_name};
+use muster_model::{
+    AppName, HostBackups, Intent, Liveness, SETTINGS_SNAPSHOT, VolumeBackup, definition_name,
+};
 
 /// Returns the state of the backups of each running app.
 pub fn apps(view: &ClusterView<'_>) -> Vec<AppBackupsView> {
@@ -40,6 +42,25 @@ pub fn settings_failure(view: &ClusterView<'_>) -> Option<String> {
     let (report, backup) = last_attempt(view, SETTINGS_SNAPSHOT)?;
     let test = || report.tests.get(SETTINGS_SNAPSHOT)?.failure.clone();
     Some(backup.failure.clone().or_else(test)?.1)
+}
+
+/// Drops the results for apps that were removed with their volumes, so that a failure does not outlive its data.
+/// Returns true if there were any.
+pub fn forget_deleted(view: &ClusterView<'_>, report: &mut HostBackups) -> bool {
+    let is_deleted = |app: &AppName| {
+        view.state.winner(app).is_some_and(|it| it.intent == Intent::RemoveWithVolumes)
+    };
+    let HostBackups { volumes, definitions, tests, .. } = report;
+    let mut names = Vec::new();
+    for results in [volumes, definitions] {
+        results.retain(|name, backup| {
+            let is_gone = !backup.apps.is_empty() && backup.apps.iter().all(is_deleted);
+            names.extend(is_gone.then(|| name.clone()));
+            !is_gone
+        });
+    }
+    tests.retain(|name, _| !names.contains(name));
+    !names.is_empty()
 }
 
 /// Another host may have saved it before.

@@ -11,6 +11,7 @@ use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
 use crate::rpc::calls::HostBackup;
 use muster_api::{ApiError, BackUp};
+use muster_backups::status::forget_deleted;
 use muster_docker::EngineError;
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::rounds::{cleanup_due, due};
@@ -38,6 +39,21 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     }
 }
 
+impl Cluster {
+    async fn forget_deleted_volumes(&self) -> Result<(), ApiError> {
+        let shortened = |core: &Core| {
+            let mut report = local_report(core);
+            forget_deleted(&core.view(), &mut report).then_some(report)
+        };
+        // A backup that is running updates the report.
+        let Ok(_guard) = self.backup_lock.try_acquire() else { return Ok(()) };
+        match self.core.query(shortened).await? {
+            Some(new) => self.report_backups(|report| *report = new).await,
+            None => Ok(()),
+        }
+    }
+}
+
 impl Agent {
     /// Cleans up after an agent that died during a backup or restore. `started` is the start of this agent.
     async fn clean_up_after_crash(
@@ -56,6 +72,7 @@ impl Agent {
     }
 
     async fn follow_schedule(&self, cluster: &Cluster) -> Result<(), ApiError> {
+        cluster.forget_deleted_volumes().await?;
         let now = cluster.core.now().wall;
         let query = move |core: &Core| {
             let schedule = read(core.state())?.schedule?;

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use muster::api::VolumesRestored;
 
 use super::*;
+use crate::support::{SHORT_TIMEOUT, wait_for};
 
 const SHOP: &str = "services:
   store:
@@ -93,4 +94,16 @@ fn incomplete_and_damaged_backups_are_reported() {
     assert_ne!(sh(cluster, "MUSTER restore shop --volume data/photo -o photo").code, 0);
     assert_eq!(sh(cluster, "ls -A").success(), "shop");
     assert_eq!(both(), "saved\nnewer");
+}
+
+#[test]
+fn failed_backup_is_forgotten_with_its_volume() {
+    let cluster = &setup();
+    let hook = "labels: {docker-volume-backup.archive-pre: 'false'}\n    volumes: [";
+    up(cluster, "shop", &SHOP.replace("volumes: [", hook));
+    assert_prints(cluster, "MUSTER backup run", 3, &["shop_data"]);
+    let is_reported = || sh(cluster, "MUSTER doctor").stdout.contains("`shop_data` failed");
+    assert!(is_reported());
+    sh(cluster, "cd shop && MUSTER down -v").success();
+    wait_for("doctor forgets the failure", SHORT_TIMEOUT, || !is_reported());
 }
