@@ -12,6 +12,7 @@ License: Apache-2.0
 AutoReqProv: no
 Requires: nftables
 Recommends: (moby-engine or docker-ce or docker)
+Recommends: git-core
 
 %description
 An agent runs beside Docker on every host. The agents form a cluster without a

@@ -37,6 +37,10 @@ impl<'p> ProgressLine<'p> {
         }
     }
 
+    pub(crate) fn warn(&self, message: &str) {
+        self.printer.warn(&format!("{}: {message}", self.task));
+    }
+
     /// Replaces the line with the result.
     pub(crate) fn finish(self, result: &Result<(), CliError>) {
         if let Some(bar) = &self.bar {

@@ -28,6 +28,7 @@ if has docker; then say docker "$(docker version --format '{{.Server.Version}}' 
 if has docker; then say docker-info "$(docker info --format '{{.DockerRootDir}} {{.SecurityOptions}}' 2>/dev/null)"; fi
 if ! has docker && has dockerd; then say docker stopped; say docker-cli missing; fi
 if has nft; then say nft yes; fi
+if ! has git; then say git missing; fi
 if has ufw && ufw status | grep -q 'Status: active'; then say firewall ufw; fi
 if has firewall-cmd && firewall-cmd --state >/dev/null 2>&1; then say firewall firewalld; fi
 if [ -e /usr/local/bin/muster ]; then say program "$(sha256sum </usr/local/bin/muster | cut -c -64)"; fi
@@ -77,6 +78,7 @@ pub(crate) struct MachineFacts {
     pub(crate) lacks_docker_cli: bool,
     pub(crate) unsupported_docker: Option<Unsupported>,
     pub(crate) has_nft: bool,
+    pub(crate) lacks_git: bool,
     pub(crate) firewall: Option<Firewall>,
     /// Hash of the installed binary.
     pub(crate) binary_hash: Option<String>,
@@ -135,6 +137,7 @@ impl MachineFacts {
                     survey.unsupported_docker = Unsupported::detect(folder, options);
                 }
                 "nft" => survey.has_nft = true,
+                "git" => survey.lacks_git = true,
                 "firewall" if value == "ufw" => survey.firewall = Some(Firewall::Ufw),
                 "firewall" => survey.firewall = Some(Firewall::Firewalld),
                 "program" => survey.binary_hash = Some(value.to_owned()),

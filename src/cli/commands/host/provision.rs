@@ -79,6 +79,15 @@ pub(crate) async fn prepare(
             Step::Create | Step::Join => break,
             Step::Binary => None,
             Step::Packages { command, .. } => Some(command.clone()),
+            Step::Git(command) => {
+                line.set_message(&step.describe());
+                if let Err(error) = machine.run(command).await {
+                    line.warn(&format!(
+                        "cannot install Git, which `muster deploy git` needs: {error}"
+                    ));
+                }
+                continue;
+            }
             Step::Docker => Some("systemctl enable --now docker".to_owned()),
             Step::Agent => Some(format!("{BINARY_PATH} agent install")),
             Step::OpenPorts(firewall, ports) => Some(firewall.open_script(ports)),

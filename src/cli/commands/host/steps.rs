@@ -36,6 +36,8 @@ pub(crate) enum Step {
     Binary,
     /// Install packages of the distribution with this command.
     Packages { names: Vec<&'static str>, command: String },
+    /// Install Git with this command. A host works without it, except that it cannot poll repositories.
+    Git(String),
     /// Start Docker, now and with the machine.
     Docker,
     /// Run the agent as a service.
@@ -54,6 +56,7 @@ impl Step {
         match self {
             Self::Binary => "copy muster to /usr/local/bin".to_owned(),
             Self::Packages { names, .. } => format!("install the packages {}", names.join(", ")),
+            Self::Git(_) => "install Git".to_owned(),
             Self::Docker => "start Docker".to_owned(),
             Self::Agent => "run the agent as a service".to_owned(),
             Self::OpenPorts(firewall, ports) => format!("open {} in {firewall}", Port::list(ports)),
@@ -110,6 +113,7 @@ pub(crate) fn steps(
     if !(has_docker && has_nft) {
         steps.extend(family.map(|family| family.install(survey)));
     }
+    steps.extend(family.filter(|_| survey.lacks_git).map(DistroFamily::install_git));
     if survey.docker.as_ref().is_none_or(String::is_empty) {
         steps.push(Step::Docker);
     }
@@ -237,14 +241,25 @@ impl DistroFamily {
         ];
         let names: Vec<&str> =
             names.into_iter().filter(|(is_missing, _)| *is_missing).map(|(_, name)| name).collect();
-        let all = names.join(" ");
-        let command = match self {
+        Step::Packages { command: self.command(&names.join(" ")), names }
+    }
+
+    /// Returns the step that installs Git with what it needs for HTTPS and SSH.
+    fn install_git(self) -> Step {
+        Step::Git(self.command(match self {
+            Self::Debian => "git ca-certificates openssh-client",
+            Self::Fedora | Self::Amazon | Self::Suse => "git-core openssh-clients",
+            Self::Arch => "git openssh",
+        }))
+    }
+
+    fn command(self, all: &str) -> String {
+        match self {
             Self::Debian => format!("packages='{all}'{APT_SCRIPT}"),
             Self::Fedora | Self::Amazon => format!("dnf install -y -q {all}"),
             Self::Arch => format!("pacman -Sy --noconfirm --needed {all}"),
             Self::Suse => format!("zypper --non-interactive install {all}"),
-        };
-        Step::Packages { names, command }
+        }
     }
 }
 
@@ -285,6 +300,11 @@ mod tests {
         let bare = MachineFacts { docker: None, has_nft: false, ..current.clone() };
         let install = ["install the packages docker.io, nftables", "start Docker"];
         assert_eq!(describe_steps(&bare, true).unwrap(), [&install[..], &joins].concat());
+        let without_git = MachineFacts { lacks_git: true, ..current.clone() };
+        assert_eq!(
+            describe_steps(&without_git, false).unwrap(),
+            [&["install Git"], &joins[..]].concat()
+        );
         let closed = MachineFacts { firewall: Some(Firewall::Ufw), ..current };
         let open = ["open 7400/udp, 7400/tcp, 80/tcp, 443/tcp, 7443/tcp in ufw"];
         assert_eq!(describe_steps(&closed, false).unwrap(), [&open[..], &joins].concat());
