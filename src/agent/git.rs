@@ -24,6 +24,7 @@ use super::handle::Agent;
 use super::rpc::calls;
 use crate::access::audit::AuditChange;
 use crate::event_loop::clock::wall_millis;
+use crate::ingress::certificates::local;
 use muster_api::{
     ApiError, ApproveCommit, ErrorKind, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView,
     MonorepoAccepted, MonorepoPreview, MonorepoRequest, MonorepoView, NewWebhook, Principal,
@@ -66,7 +67,7 @@ impl GitDeploys for Agent {
         let known = cluster.core.query(|core| records::sources(core.state())).await?;
         let me = principal.me(self).await?;
         let request = settings::validate((principal, &me), request, &known)?;
-        let repository = Repository::open(&request, me.is_member()).await?;
+        let repository = open(&cluster, &request, me.is_member()).await?;
         let (branch, commit) = repository.head(request.branch.as_deref()).await?;
         let checkout = Checkout::new(self, &repository, (&branch, &commit), None);
         let planned = async {
@@ -211,6 +212,16 @@ impl GitDeploys for Agent {
         let result = webhooks::remove(self, &*self.cluster()?, url).await;
         self.audited(principal, with_url("deploy webhook rm", url, result.is_ok()), result).await
     }
+}
+
+/// Prepares the access to a repository, whose server may be behind the cluster's own ingress.
+async fn open<'s>(
+    cluster: &Cluster,
+    settings: &'s GitRequest,
+    by_member: bool,
+) -> Result<Repository<'s>, ApiError> {
+    let authority = cluster.core.query(|core| local::current(core.state())).await?;
+    Ok(Repository::open(settings, by_member).await?.trusting(authority.map(|it| it.pair.chain)))
 }
 
 /// Formats a command for the audit log. Omits unknown URLs, which may contain credentials.

@@ -84,8 +84,8 @@ pub(super) struct CommonProjectArgs {
 /// A checkout of a Git repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CheckoutArgs {
-    /// Its top folder.
-    pub(super) root: PathBuf,
+    /// Its top folder, and what the cluster has of the folders around it.
+    pub(super) root: muster_translate::Checkout,
     /// Variables to use instead of the environment.
     pub(super) variables: BTreeMap<String, String>,
     /// Keys for encrypted env files, one per line.

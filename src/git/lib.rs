@@ -2,8 +2,10 @@
 //!
 //! Reading order: what the cluster stores ([`records`], [`settings`]); what follows from it ([`steps`]) and how it is
 //! shown ([`view`]); how Git is run ([`remote`], `server`, [`repository`]). [`monorepo`] turns folders into
-//! apps, and [`webhooks`] receives the news of a push.
+//! apps, [`folders`] tracks the data that they share, and [`webhooks`] receives the news of a push.
 
+pub mod folders;
+mod hints;
 pub mod monorepo;
 pub mod poller_state;
 mod quota;

@@ -26,6 +26,8 @@ pub struct Inspected {
     pub digest: String,
     /// Its networks.
     pub networks: SharedNetworks,
+    /// Whether it mounts data outside of its folder.
+    pub shares_folders: bool,
 }
 
 /// The apps that the folders of a monorepo must leave alone.
@@ -137,9 +139,18 @@ fn set_stages(
 ) {
     let networks = folders.keys().map(|name| found[name].as_ref().map(|it| it.networks.clone()));
     let networks: Vec<_> = networks.map(Result::unwrap_or_default).collect();
-    let mut folders: Vec<&mut Folder> = folders.values_mut().collect();
+    let mut order = vec![(0, 0); folders.len()];
     for (stage, indexes) in start_order(&networks).into_iter().enumerate() {
-        indexes.into_iter().for_each(|index| folders[index].stage = stage);
+        indexes.into_iter().for_each(|index| order[index].0 = stage);
+    }
+    // Those that share data go first and one by one, so that the others find its volume and host.
+    for (index, name) in folders.keys().enumerate() {
+        let shares = found[name].as_ref().is_ok_and(|it| it.shares_folders);
+        order[index].1 = if shares { index } else { usize::MAX };
+    }
+    let stages = BTreeSet::from_iter(&order);
+    for (folder, own) in folders.values_mut().zip(&order) {
+        folder.stage = stages.iter().take_while(|other| **other < own).count();
     }
 }
 
@@ -166,6 +177,7 @@ mod tests {
                     app: app.into(),
                     digest: String::new(),
                     networks: Default::default(),
+                    shares_folders: false,
                 }),
             };
             folders.map(|(name, app)| (name.to_owned(), inspect(app))).collect()

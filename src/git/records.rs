@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest};
+use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest, RepositoryFolders};
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
@@ -187,6 +187,9 @@ pub struct Deployed {
     /// The newest commit of a monorepo that would deploy the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchanged_at: Option<String>,
+    /// The folders that are volumes. `None` if an older version has deployed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folders: Option<RepositoryFolders>,
 }
 
 /// A commit that waits for approval.

@@ -74,6 +74,29 @@ impl Remote {
     }
 }
 
+/// Returns the host of a URL with a scheme.
+pub(crate) fn host_of(url: &str) -> Option<String> {
+    Some(Url::parse(url).ok()?.host_str()?.to_ascii_lowercase())
+}
+
+/// Returns the setting that makes Git fetch an SSH URL from `origin` if that is the same server, and otherwise over
+/// HTTPS.
+pub(crate) fn instead_of(origin: &str, url: &str) -> Option<String> {
+    Remote::parse(url).ok().filter(|remote| *remote == Remote::Ssh)?;
+    let (server, prefix) = match url.strip_prefix("ssh://") {
+        Some(rest) => {
+            rest.split_once('/').map(|(server, _)| (server, format!("ssh://{server}/")))?
+        }
+        None => url.split_once(':').map(|(server, _)| (server, format!("{server}:")))?,
+    };
+    let is_name =
+        |host: &String| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
+    let host = host_of(&format!("ssh://{server}")).filter(is_name)?;
+    let is_same = host_of(origin).as_ref() == Some(&host);
+    let base = if is_same { origin } else { &format!("https://{host}") };
+    Some(format!("url.{base}/.insteadOf={prefix}"))
+}
+
 /// Returns the name of the folder that `git clone` would create, which is the default name of a project.
 pub fn folder_name(url: &str) -> &str {
     let path = url.trim_end_matches('/').trim_end_matches(".git").trim_end_matches('/');
@@ -101,6 +124,22 @@ mod tests {
             assert_eq!((Remote::parse(url), folder_name(url)), (Ok(remote), "shop"), "{url}");
         }
         assert_eq!(folder_name("/srv/.."), "repository");
+    }
+
+    #[test]
+    fn ssh_urls_of_submodules_are_fetched_over_http() {
+        for (url, expected) in [
+            ("git@a.org:me/lib.git", Some("url.http://a.org:3000/.insteadOf=git@a.org:")),
+            (
+                "ssh://git@a.org:222/lib",
+                Some("url.http://a.org:3000/.insteadOf=ssh://git@a.org:222/"),
+            ),
+            ("git@b.org:lib", Some("url.https://b.org/.insteadOf=git@b.org:")),
+            ("https://a.org/lib", None),
+            ("../lib", None),
+        ] {
+            assert_eq!(instead_of("http://a.org:3000", url).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -6,13 +6,15 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::process::Command;
 
+use crate::hints;
 use crate::quota::{CONFINED_OBJECT_MAX, Quota, too_large};
-use crate::remote::Remote;
+use crate::remote::{self, Remote};
 use crate::server::Server;
 use muster_api::{ApiError, GitCredential, GitRequest};
 use muster_runtime::subprocess::{self, Secret};
@@ -38,6 +40,14 @@ const INHERITED_ENV: [&str; 9] = [
     "TMPDIR",
 ];
 
+/// The files with the CAs of the system in the common distributions.
+const CA_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
 /// A credential helper that answers with two variables.
 const CREDENTIAL_HELPER: &str = r#"!f() { test "$1" != get || printf 'username=%s\npassword=%s\n' "$MUSTER_GIT_USER" "$MUSTER_GIT_TOKEN"; }; f"#;
 
@@ -49,6 +59,10 @@ pub struct Repository<'s> {
     ssh: Option<(MemoryFile, MemoryFile)>,
     /// For the URL of a member, the only addresses that Git may connect to.
     pinned: Option<Server>,
+    /// The certificate of the cluster's CA for sites.
+    authority: Option<String>,
+    /// That and the system's, once Git has rejected a certificate. Until then, Git's own settings apply.
+    trusted: OnceLock<MemoryFile>,
 }
 
 impl<'s> Repository<'s> {
@@ -72,7 +86,16 @@ impl<'s> Repository<'s> {
             true => Some(Server::for_member(&settings.url, &remote).await?),
             false => None,
         };
-        Ok(Self { settings, remote, ssh, pinned })
+        if let Some(server) = pinned.as_ref().filter(|_| settings.url.starts_with("http://")) {
+            server.check_pinning(&version().await?)?;
+        }
+        Ok(Self { settings, remote, ssh, pinned, authority: None, trusted: OnceLock::new() })
+    }
+
+    /// Also trusts the CA with this certificate.
+    #[must_use]
+    pub fn trusting(self, authority: Option<String>) -> Self {
+        Self { authority, ..self }
     }
 
     /// Returns the settings that it was opened with.
@@ -146,7 +169,10 @@ impl<'s> Repository<'s> {
                 return Err(ApiError::user("a confined source cannot have submodules")
                     .hint("commit their files instead, for example with `git subtree`"));
             }
-            git(&["submodule", "--quiet", "update", "--init", "--recursive"]).await?;
+            let modules = git(&["config", "--list", "--blob", "HEAD:.gitmodules"]).await?;
+            let settings = self.https_for_ssh(&modules);
+            let update = ["submodule", "--quiet", "update", "--init", "--recursive"];
+            git(&Vec::from_iter(settings.iter().map(String::as_str).chain(update))).await?;
         }
         let format = format!("--format=%<({SUBJECT_MAX},trunc)%s");
         Ok(git(&["log", "--max-count=1", &format]).await?.trim().to_owned())
@@ -174,7 +200,31 @@ impl<'s> Repository<'s> {
         arguments: &[&str],
         limit: Duration,
     ) -> Result<String, ApiError> {
+        let mut result = self.attempt(folder, arguments, limit).await?;
+        if let Some(authority) = self.authority.as_ref().filter(|_| self.trusted.get().is_none())
+            && result.as_ref().is_err_and(|reason| hints::is_untrusted(reason))
+        {
+            let file = MemoryFile::new(&format!("{}\n{authority}", system_certificates()));
+            let file =
+                file.map_err(|error| ApiError::cluster(format!("cannot pass on the CA: {error}")))?;
+            self.trusted.get_or_init(|| file);
+            result = self.attempt(folder, arguments, limit).await?;
+        }
+        result.map_err(|reason| {
+            ApiError::user(format!("cannot read the repository `{}`: {reason}", self.settings.url))
+                .hint(hints::hint(&self.remote, self.settings, &reason))
+        })
+    }
+
+    /// Runs Git once, and returns its output or why it has failed.
+    async fn attempt(
+        &self,
+        folder: &Path,
+        arguments: &[&str],
+        limit: Duration,
+    ) -> Result<Result<String, String>, ApiError> {
         let mut command = self.command(folder);
+        command.envs(self.trusted.get().map(|file| ("GIT_SSL_CAINFO", &file.path)));
         // The empty value disables the helpers of the host.
         command.args(["-c", "credential.helper=", "-c", "maintenance.auto=false"]);
         if let Some(server) = &self.pinned {
@@ -200,35 +250,38 @@ impl<'s> Repository<'s> {
             command.env("GIT_SSH_COMMAND", ssh);
         }
         command.args(arguments);
-        let reason = match subprocess::run(command, "git", "", limit).await {
+        Ok(match subprocess::run(command, "git", "", limit).await {
             Ok(ended) if ended.code == Some(0) => {
-                return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+                Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
             }
-            Ok(ended) => summary(&String::from_utf8_lossy(&secret.redact(ended).stderr)),
+            Ok(ended) => Err(summary(&String::from_utf8_lossy(&secret.redact(ended).stderr))),
             Err(reason) => {
                 check_installed().await?;
-                reason
+                Err(reason)
             }
-        };
-        let message = format!("cannot read the repository `{}`: {reason}", self.settings.url);
-        Err(ApiError::user(message).hint(self.hint(&reason)))
+        })
     }
 
-    fn hint(&self, reason: &str) -> &'static str {
-        match self.remote {
-            _ if reason.contains("No space left") => "check the free disk space on this host",
-            _ if reason.contains("over limit") => "keep files of more than 256 MiB in an image",
-            Remote::Http(_) => "check the URL; a private repository needs a valid `--token-stdin`",
-            Remote::Ssh if reason.contains("Host key verification failed") => {
-                "if the server's host key has changed, pass the new one with `--known-hosts FILE`"
-            }
-            Remote::Ssh => "check the URL, and that the key has access and no passphrase",
-            Remote::Path if reason.contains("dubious ownership") => {
-                "allow it with `git config --system --add safe.directory PATH`"
-            }
-            Remote::Daemon | Remote::Path => "check the URL",
-        }
+    /// Lets submodules with SSH URLs be fetched like the repository itself, which has no key.
+    fn https_for_ssh(&self, modules: &str) -> Vec<String> {
+        let Remote::Http(origin) = &self.remote else { return Vec::new() };
+        let urls = modules.lines().filter_map(|line| line.split_once('='));
+        let urls = urls.filter(|(key, _)| key.ends_with(".url")).map(|(_, url)| url);
+        // Submodules of submodules are not known yet.
+        let usual =
+            remote::host_of(origin).map(|it| [format!("git@{it}:x"), format!("ssh://git@{it}/x")]);
+        let urls = urls.map(str::to_owned).chain(usual.into_iter().flatten());
+        let settings = urls.filter_map(|url| remote::instead_of(origin, &url));
+        settings.flat_map(|setting| ["-c".to_owned(), setting]).collect()
     }
+}
+
+/// Returns the certificates that Git trusts by default.
+fn system_certificates() -> String {
+    let chosen =
+        ["GIT_SSL_CAINFO", "SSL_CERT_FILE"].into_iter().filter_map(|it| std::env::var(it).ok());
+    let mut paths = chosen.chain(CA_BUNDLES.map(str::to_owned));
+    paths.find_map(|path| fs::read_to_string(path).ok()).unwrap_or_default()
 }
 
 /// Checks that this host has Git.
@@ -237,12 +290,18 @@ impl<'s> Repository<'s> {
 ///
 /// If it cannot be started.
 pub async fn check_installed() -> Result<(), ApiError> {
+    version().await.map(drop)
+}
+
+/// Returns the output of `git --version`.
+async fn version() -> Result<String, ApiError> {
     let mut command = git_command();
     command.arg("--version").current_dir("/");
-    subprocess::run(command, "git", "", LOOKUP_TIMEOUT).await.map(|_| ()).map_err(|reason| {
+    let ended = subprocess::run(command, "git", "", LOOKUP_TIMEOUT).await.map_err(|reason| {
         ApiError::user(format!("the agent's host needs Git to follow a branch: {reason}"))
             .hint("install the `git` package there")
-    })
+    })?;
+    Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
 }
 
 /// Returns a command that ignores the configuration of the agent's user, and never prompts.

@@ -9,6 +9,9 @@ use crate::remote::Remote;
 use muster_api::{ApiError, forbidden};
 use muster_model::addresses::is_host_only;
 
+/// The first version of Git with `http.curloptResolve`.
+const PINNING_VERSION: [u32; 2] = [2, 37];
+
 /// A server with its checked addresses.
 pub(crate) struct Server {
     host: String,
@@ -52,6 +55,22 @@ impl Server {
         Ok(Self { host, port, addresses })
     }
 
+    /// Checks that the Git with this output of `--version` follows [`Self::curl_setting`]. Only plain HTTP needs that:
+    /// no other server has a certificate for the name.
+    pub(crate) fn check_pinning(&self, version: &str) -> Result<(), ApiError> {
+        let number = version.split_whitespace().nth(2).unwrap_or_default();
+        let parts = Vec::from_iter(number.split('.').map_while(|part| part.parse::<u32>().ok()));
+        if *parts >= PINNING_VERSION[..]
+            || self.host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        {
+            return Ok(());
+        }
+        let message =
+            format!("members may not use `http://` with a name on a host with Git {number}");
+        Err(forbidden(message)
+            .hint("use `https://` or the server's address, or upgrade to Git 2.37"))
+    }
+
     /// Returns the setting that keeps Git from resolving the name again, possibly with another result.
     pub(crate) fn curl_setting(&self) -> String {
         let addresses = self.addresses.iter().map(|address| match address {
@@ -69,4 +88,23 @@ fn has_literal_host(url: &str, host: &str) -> bool {
     let authority = rest.split('/').next().unwrap_or_default().to_ascii_lowercase();
     let server = authority.split_once('@').map_or(authority.as_str(), |(_, server)| server);
     !authority.contains('%') && server.starts_with(&host.to_ascii_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_needs_a_git_that_pins_addresses() {
+        for (host, version, is_allowed) in [
+            ("example.org", "git version 2.34.1\n", false),
+            ("example.org", "", false),
+            ("example.org", "git version 2.37.0\n", true),
+            ("example.org", "git version 3.0.0.rc1\n", true),
+            ("192.0.2.1", "git version 2.34.1\n", true),
+        ] {
+            let server = Server { host: host.to_owned(), port: 80, addresses: Vec::new() };
+            assert_eq!(server.check_pinning(version).is_ok(), is_allowed, "{host} {version}");
+        }
+    }
 }

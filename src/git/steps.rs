@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::folders;
 use crate::records::{Failure, TrackedApp};
-use crate::settings;
 use muster_api::{ApiError, ErrorKind, short_commit};
 use muster_logic::core::Core;
 use muster_logic::membership::coordinator::weight;
@@ -12,8 +12,16 @@ use muster_model::{AppName, HostId, Liveness, RevisionId};
 /// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
 /// older version never try, so the others cannot wait for them.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
-/// Number of other hosts that try a repository that the polling host cannot read. More could trigger a rate limit.
+/// Number of other hosts that soon try a repository that the polling host cannot read. More could trigger a rate limit.
 const FALLBACK_HOSTS: u32 = 2;
+/// Delay between the first attempts of those hosts. The polling host tries twice more before.
+const FALLBACK_DELAY: Duration = Duration::from_secs(20);
+/// The same for all further hosts, which matter if those have no Git.
+const LAST_RESORT_DELAY: Duration = Duration::from_secs(2 * 60);
+/// First pause after a repository could not be read.
+const POLL_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum first pause after a commit could not be submitted.
+const COMMIT_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Maximum pause before a commit that could not be submitted is tried again.
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 /// Maximum length of a stored error in characters.
@@ -62,7 +70,7 @@ pub fn needs_plan(
 }
 
 /// Returns the commit that was last submitted with the current settings, or a later one that changes nothing.
-fn deployed(followed: &TrackedApp) -> Option<&str> {
+pub(crate) fn deployed(followed: &TrackedApp) -> Option<&str> {
     let deployed = followed.status.deployed.as_ref()?;
     let commit = deployed.unchanged_at.as_ref().unwrap_or(&deployed.commit);
     (deployed.project == followed.source.project_hash()).then_some(commit.as_str())
@@ -129,10 +137,21 @@ pub fn reason(error: &ApiError, old: Option<String>) -> String {
 /// Returns the pause after a number of consecutive failures. A retry succeeds if, for example, an image was not pushed
 /// yet.
 pub fn backoff(every: Duration, n_failures: u32) -> Duration {
-    every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
+    let first = every.min(COMMIT_RETRY_DELAY);
+    first.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
 }
 
-/// Returns the full id of the pending or [unconfirmed] commit.
+/// Returns the pause before the next check, after consecutive checks that could not read the repository, or could not
+/// submit its commit.
+pub fn pause(every: Duration, n_unread: u32, n_failures: u32) -> Duration {
+    every.min(match (n_unread, n_failures) {
+        (0, 0) => every,
+        (0, n) => backoff(every, n),
+        (n, _) => backoff(POLL_RETRY_DELAY, n),
+    })
+}
+
+/// Returns the full id of the pending or [unconfirmed] commit, or of the one with [outdated](folders::outdated) folders.
 ///
 /// # Errors
 ///
@@ -142,6 +161,11 @@ pub fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiErro
     if commit.len() < DIGITS_MIN || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(ApiError::user(format!("invalid commit id `{commit}`"))
             .hint(format!("use at least its first {DIGITS_MIN} hexadecimal digits")));
+    }
+    if let Some((outdated, _)) = folders::outdated(followed)
+        && outdated.starts_with(&commit.to_ascii_lowercase())
+    {
+        return Ok(outdated.to_owned());
     }
     let pending = followed.status.pending.as_ref().map(|pending| &pending.commit);
     let message = match pending.or_else(|| unconfirmed(followed)) {
@@ -176,11 +200,12 @@ pub fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
         *host != poller && is_alive(core, host) && weight(app, host) > weight(app, core.me())
     });
     let rank = u32::try_from(ahead.count()).unwrap_or(u32::MAX).saturating_add(1);
-    match is_down {
-        true => Some(TAKEOVER_DELAY.saturating_mul(rank)),
-        false => (rank <= FALLBACK_HOSTS)
-            .then(|| settings::poll_interval(&followed.source.settings) * (rank + 1)),
-    }
+    let delay = match is_down {
+        true => TAKEOVER_DELAY,
+        false if rank <= FALLBACK_HOSTS => FALLBACK_DELAY,
+        false => LAST_RESORT_DELAY,
+    };
+    Some(delay.saturating_mul(rank))
 }
 
 #[cfg(test)]
@@ -214,6 +239,7 @@ mod tests {
             approved_by: None,
             digest: "old".to_owned(),
             unchanged_at: None,
+            folders: None,
         };
         let status =
             Status { source: 5, handled: 5, deployed: Some(deployed), ..Status::default() };
@@ -266,6 +292,16 @@ mod tests {
         assert_eq!(to_apply(&app, NEW, true).as_deref(), Some(NEW));
         let pauses = [1, 2, 3, 7, 99].map(|n| backoff(Duration::from_secs(60), n).as_secs());
         assert_eq!(pauses, [60, 120, 240, 3600, 3600]);
+    }
+
+    #[test]
+    fn failures_shorten_a_long_interval() {
+        let pauses = [(0, 0), (1, 0), (2, 5), (3, 0), (99, 0), (0, 1), (0, 2)].map(
+            |(n_unread, n_failures)| {
+                pause(Duration::from_secs(1800), n_unread, n_failures).as_secs()
+            },
+        );
+        assert_eq!(pauses, [1800, 5, 10, 20, 1800, 60, 120]);
     }
 
     #[test]

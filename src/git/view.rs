@@ -3,7 +3,7 @@
 use crate::monorepo::{is_running, skipped_notes};
 use crate::records::{self, Deployed, Polled, TrackedApp};
 use crate::remote::folder_name;
-use crate::{settings, steps};
+use crate::{folders, settings, steps};
 use muster_api::{AppDetail, GitState, GitView, MonorepoView, short_commit};
 use muster_logic::core::Core;
 use muster_logic::state::State;
@@ -37,6 +37,7 @@ pub fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> GitView {
             )),
         }
     });
+    let error = error.or_else(|| folders::problem(followed));
     let is_working = status.is_busy || followed.has_request();
     let states = [
         (GitState::Syncing, is_working && steps::is_alive(core, followed.poller())),
@@ -109,7 +110,7 @@ pub fn blocked(core: &Core) -> Vec<(String, String)> {
     };
     for Polled { tracked, apps } in records::polled(core.state()) {
         let repository = folder_name(&tracked.source.settings.url);
-        match blocker(core, &tracked) {
+        match blocker(core, &tracked).or_else(|| folders::problem(&tracked)) {
             Some(reason) if tracked.is_monorepo() => add("repository", repository, &reason),
             Some(reason) => add("app", tracked.app.as_str(), &reason),
             None => {}
@@ -118,7 +119,9 @@ pub fn blocked(core: &Core) -> Vec<(String, String)> {
             add("folder", &format!("{repository}/{folder}"), reason);
         }
         for (_, app) in apps {
-            failure(&app).inspect(|reason| add("app", app.app.as_str(), reason));
+            failure(&app)
+                .or_else(|| folders::problem(&app))
+                .inspect(|reason| add("app", app.app.as_str(), reason));
         }
     }
     all

@@ -25,8 +25,8 @@ use std::collections::BTreeSet;
 
 use super::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Deployment, Intent, LocalData, Placement, ReplicaId, Replicas, Revision,
-    SealedRevision, ServiceName, folder_of_key,
+    AppName, Assignment, Deployment, FOLDER_LABEL, Intent, LocalData, Placement, REPOSITORY_PREFIX,
+    ReplicaId, Replicas, Revision, SealedRevision, ServiceName, folder_of_key,
 };
 pub use muster_reconcile::aside;
 
@@ -45,14 +45,26 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
 /// Returns the folder, such as `./data`, that a volume of an app stands in for. If no revision describes the volume any
 /// more, its name decides.
 pub fn folder_of_volume(view: &ClusterView<'_>, app: &AppName, name: &str) -> Option<String> {
-    let key = name.strip_prefix(app.as_str())?.strip_prefix('_')?;
-    let by_name = folder_of_key(key)?;
+    let key = name.strip_prefix(app.as_str()).and_then(|rest| rest.strip_prefix('_'));
+    let Some((key, by_name)) = key.and_then(|key| Some((key, folder_of_key(key)?))) else {
+        return shared_folder(view, app, name);
+    };
     let kept = view.state.winner(app).and_then(|winner| winner.folder_of_volume(name));
     let declaring = running_revisions(view, app).filter(|it| it.volumes.contains_key(key));
     match declaring.max_by_key(|revision| revision.sequence) {
         Some(revision) => revision.folder_of_volume(key),
         None => Some(kept.unwrap_or(by_name)),
     }
+}
+
+/// Like [`folder_of_volume`], for a volume that is named after a Git repository, or after another app of it.
+fn shared_folder(view: &ClusterView<'_>, app: &AppName, name: &str) -> Option<String> {
+    let (owner, key) = name.rsplit_once('_')?;
+    let by_name = folder_of_key(key)?;
+    let revisions = view.state.winner(app).into_iter().chain(running_revisions(view, app));
+    let mut specs = revisions.flat_map(|it| it.volumes.values()).filter(|spec| spec.name == name);
+    let labelled = specs.find_map(|spec| spec.labels.get(FOLDER_LABEL).cloned());
+    labelled.or_else(|| owner.starts_with(REPOSITORY_PREFIX).then_some(by_name))
 }
 
 /// Returns the current revisions of all running apps.

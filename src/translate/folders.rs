@@ -1,11 +1,20 @@
-//! Folders that services write to, for a command on a machine outside the cluster. No host has them, so each becomes a
-//! volume. A new volume gets the content of the folder, which this module does not copy.
+//! Folders that services write to, for a command on a machine outside the cluster or a Git checkout. No host has them,
+//! so each becomes a volume. A new volume gets the content of the folder, which this module does not copy.
+
+pub(crate) mod checkout;
+mod repository;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs;
 use std::io::ErrorKind;
 
+use self::checkout::{Checkout, Data, shown_from};
+pub use self::repository::GitFolder;
+use self::repository::Repository;
 use super::service::is_global;
 use super::verdict::{Notes, Verdict};
 use crate::files::project_files::{ProjectFiles, source};
@@ -24,6 +33,8 @@ pub struct Folder {
     pub volume: String,
     /// A service that mounts it.
     pub service: ServiceName,
+    /// `None` unless it is in a Git checkout.
+    pub git: Option<GitFolder>,
 }
 
 /// What is at a mounted path.
@@ -36,89 +47,144 @@ enum PathKind {
     HostOnly,
 }
 
+/// Why a mount is refused, and the remedy.
+type Refusal = (String, &'static str);
+
+/// The state of [`convert`].
+struct Converter<'a> {
+    project: &'a Project,
+    home: &'a str,
+    repository: Option<Repository<'a>>,
+    files: &'a mut ProjectFiles,
+    notes: &'a mut Notes,
+    /// By path.
+    folders: BTreeMap<String, Folder>,
+    /// By key.
+    volumes: BTreeMap<String, Volume>,
+}
+
+impl Converter<'_> {
+    fn shown(&self, path: &str) -> String {
+        match self.repository {
+            Some(_) => shown_from(self.home, path),
+            None => display_path(path, self.home),
+        }
+    }
+
+    fn convert(&mut self, service: &str, mount: &mut VolumeMount) -> Result<(), Refusal> {
+        let repository = self.repository.as_ref();
+        let is_ours = |path: &String| {
+            repository.map_or(!is_os_path(path), |it| is_within(path, &it.checkout.top))
+        };
+        let Some(path) = source(mount).filter(is_ours) else { return Ok(()) };
+        let (setting, shown) = (format!("services.{service}.volumes"), self.shown(&path));
+        let data = repository.and_then(|it| it.data.get(&path)).cloned();
+        let (key, name) = match data {
+            Some(Data::HostPath(old)) => {
+                let reason = format!("`{shown}` stays at `{old}`, where its host has the data");
+                self.notes.add(setting, Verdict::Approximated, reason, "");
+                mount.source = Some(old);
+                return Ok(());
+            }
+            Some(Data::Volume { key, name }) => (key, name),
+            None => (key(&path, self.home), String::new()),
+        };
+        let is_global = self.project.services.get(service).is_some_and(is_global);
+        let awaits_data = !is_global && repository.is_some_and(|it| it.awaits_data(&path));
+        if !awaits_data && self.files.size_of(mount).is_some() {
+            repository.inspect(|it| it.note_sharing(&setting, &path, None, self.notes));
+            return Ok(());
+        }
+        if !awaits_data && !self.is_folder(mount, &path, is_global)? {
+            return Ok(());
+        }
+        let overlaps = |other: &&String| {
+            **other != path && (is_within(&path, other) || is_within(other, &path))
+        };
+        if let Some(other) = self.folders.keys().find(overlaps) {
+            let other = self.shown(other);
+            let reason = format!("`{shown}` overlaps with `{other}`, but each becomes a volume");
+            return Err((reason, "mount only the outer folder, or use a named volume"));
+        }
+        if repository.is_none() {
+            let reason = format!("`{shown}` becomes a volume, which only the first `up` fills");
+            let remedy = "copy later changes with `muster cp`";
+            self.notes.add(setting.clone(), Verdict::Done, reason, remedy);
+        }
+        replace_with_volume(mount, &key);
+        if let Entry::Vacant(entry) = self.folders.entry(path.clone()) {
+            repository.inspect(|it| it.note_sharing(&setting, &path, Some(&name), self.notes));
+            let git = repository.map(|it| it.folder(&path, &name, self.files, self.notes));
+            let labels = [(FOLDER_LABEL.to_owned(), shown)].into();
+            self.volumes.insert(key.clone(), Volume { name, labels, ..Volume::default() });
+            entry.insert(Folder { path, volume: key, service: ServiceName::new(service), git });
+        }
+        Ok(())
+    }
+
+    /// Returns true if a path that is not part of the revision becomes a volume, and false if it is one of the hosts.
+    fn is_folder(&self, mount: &VolumeMount, path: &str, is_global: bool) -> Result<bool, Refusal> {
+        let (repository, shown) = (self.repository.as_ref(), self.shown(path));
+        // A volume would keep the files of the first commit.
+        let is_content = repository.is_some()
+            && !self.files.is_writable(path)
+            && fs::exists(path).unwrap_or(false);
+        let kind = match self.project.is_sealed {
+            true => sealed_path_kind(&self.project.sealed_files, mount, path, self.home),
+            false => path_kind(mount, path, repository.map_or(self.home, |it| &it.checkout.top)),
+        };
+        Err(match kind {
+            PathKind::HostOnly => return Ok(false),
+            PathKind::File if self.files.is_in_written_folder(path) && mount.read_only => (
+                format!("`{shown}` is data in a folder that becomes a volume"),
+                "mount that folder instead",
+            ),
+            PathKind::File | PathKind::Folder if is_content => (
+                format!("`{shown}` is too large to be part of the app, or has links"),
+                "copy it into an image with `build`",
+            ),
+            PathKind::File => (
+                format!("no host has the file `{shown}`, which the service may write to"),
+                "mount the folder that contains it, or mount it read-only",
+            ),
+            PathKind::Folder if is_global => (
+                format!("no host has the folder `{shown}`, and each needs a copy"),
+                "use a named volume, or copy the folder to all hosts",
+            ),
+            PathKind::Folder if repository.is_some_and(|it| it.is_missing_file(mount, path)) => (
+                format!("the file `{shown}` is not in the repository"),
+                "commit it, use `configs` or `secrets`, or mount it by its absolute path on a host",
+            ),
+            PathKind::Folder => return Ok(true),
+        })
+    }
+}
+
 /// Replaces the bind mounts of such folders by volumes, and refuses what cannot become one. With the `checkout` of a
-/// repository, only converts paths in it.
+/// repository, only converts relative paths.
 pub(super) fn convert<'p>(
     project: &'p Project,
-    checkout: Option<&str>,
+    checkout: Option<&Checkout>,
     files: &mut ProjectFiles,
     notes: &mut Notes,
 ) -> (Cow<'p, Project>, Vec<Folder>) {
     let home = clean_path(&project.working_dir.to_string_lossy());
-    let is_ours = |path: &String| checkout.map_or(!is_os_path(path), |root| is_within(path, root));
-    let mut folders: BTreeMap<String, Folder> = BTreeMap::new();
+    let repository = checkout.map(|checkout| Repository::new(checkout, project, &home));
+    let (folders, volumes) = Default::default();
+    let mut converter =
+        Converter { project, home: &home, repository, files, notes, folders, volumes };
     let mut changed = project.clone();
     for (name, service) in &mut changed.services {
-        let is_global = is_global(service);
         for mount in &mut service.volumes {
-            let Some(path) = source(mount).filter(is_ours) else { continue };
-            if files.size_of(mount).is_some() {
-                continue;
+            if let Err((reason, remedy)) = converter.convert(name, mount) {
+                let setting = format!("services.{name}.volumes");
+                converter.notes.add(setting, Verdict::Refused, reason, remedy);
             }
-            // The location of a checkout differs between hosts.
-            let home = checkout.filter(|_| !is_within(&path, &home)).unwrap_or(&home);
-            let shown = display_path(&path, home);
-            let mut refuse = |reason: String, remedy: &str| {
-                notes.add(format!("services.{name}.volumes"), Verdict::Refused, reason, remedy);
-            };
-            // A volume would keep the files of the first commit.
-            let is_content = checkout.is_some()
-                && !files.is_writable(&path)
-                && fs::exists(&path).unwrap_or(false);
-            let kind = match project.is_sealed {
-                true => sealed_path_kind(&project.sealed_files, mount, &path, home),
-                false => path_kind(mount, &path, home),
-            };
-            match kind {
-                PathKind::HostOnly => continue,
-                PathKind::File if files.is_in_written_folder(&path) && mount.read_only => {
-                    let reason = format!("`{shown}` is data in a folder that becomes a volume");
-                    refuse(reason, "mount that folder instead");
-                    continue;
-                }
-                PathKind::File | PathKind::Folder if is_content => {
-                    let reason =
-                        format!("`{shown}` is too large to be part of the app, or has links");
-                    refuse(reason, "copy it into an image with `build`");
-                    continue;
-                }
-                PathKind::File => {
-                    let reason =
-                        format!("no host has the file `{shown}`, which the service may write to");
-                    refuse(reason, "mount the folder that contains it, or mount it read-only");
-                    continue;
-                }
-                PathKind::Folder if is_global => {
-                    let reason = format!("no host has the folder `{shown}`, and each needs a copy");
-                    refuse(reason, "use a named volume, or copy the folder to all hosts");
-                    continue;
-                }
-                PathKind::Folder => {}
-            }
-            let other = folders.keys().find(|other| {
-                **other != path && (is_within(&path, other) || is_within(other, &path))
-            });
-            if let Some(other) = other {
-                let other = self::display_path(other, home);
-                let reason =
-                    format!("`{shown}` overlaps with `{other}`, but each becomes a volume");
-                refuse(reason, "mount only the outer folder, or use a named volume");
-                continue;
-            }
-            if checkout.is_none() {
-                let reason = format!("`{shown}` becomes a volume, which only the first `up` fills");
-                let remedy = "copy later changes with `muster cp`";
-                notes.add(format!("services.{name}.volumes"), Verdict::Done, reason, remedy);
-            }
-            let volume = key(&path, home);
-            replace_with_volume(mount, &volume);
-            let labels = [(FOLDER_LABEL.to_owned(), shown)].into();
-            changed.volumes.insert(volume.clone(), Volume { labels, ..Volume::default() });
-            let service = ServiceName::new(name);
-            folders.entry(path.clone()).or_insert(Folder { path, volume, service });
         }
     }
-    if folders.is_empty() {
+    let Converter { folders, volumes, .. } = converter;
+    changed.volumes.extend(volumes);
+    if folders.is_empty() && checkout.is_none() {
         return (Cow::Borrowed(project), Vec::new());
     }
     for (name, service) in &changed.services {
@@ -128,7 +194,11 @@ pub(super) fn convert<'p>(
             let Some(outer) = folders.keys().find(|it| **it != home && is_within(&path, it)) else {
                 continue;
             };
-            let (path, outer) = (display_path(&path, &home), display_path(outer, &home));
+            let shown = |path: &str| match checkout {
+                Some(_) => shown_from(&home, path),
+                None => display_path(path, &home),
+            };
+            let (path, outer) = (shown(&path), shown(outer));
             let reason = format!(
                 "`{path}` is sent with each `up`, and lacks what services write to `{outer}`"
             );

@@ -34,14 +34,15 @@ mod volumes;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 pub use self::container::hooks::ComposeHook;
 pub use self::extensions::health::read as read_checks;
 pub use self::used_keys::LocationIndex;
 pub use build::{Build, BuildContext, SecretSource};
 pub use files::content_of;
-pub use folders::Folder;
+pub use files::encrypted::encrypted_file;
+pub use folders::checkout::{Checkout, RepositoryFolder, RepositoryFolders, committed_files};
+pub use folders::{Folder, GitFolder};
 pub use verdict::{AppliedBy, Cell, Note, Notes, Row, Verdict};
 
 use self::files::project_files::ProjectFiles;
@@ -49,7 +50,7 @@ use self::networks::{addresses, names, ports};
 pub use crate::deprecated::*;
 use muster_compose::project::{Project, Service};
 use muster_model::{
-    AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds, clean_path,
+    AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds,
 };
 use scope::Scope;
 use serde_json::Value;
@@ -138,14 +139,22 @@ pub fn translate(project: &Project, context: &Context) -> Translation {
     translate_from(project, context, None)
 }
 
-/// Translates a project in a temporary Git checkout. Paths under `root` are handled as if they were on a remote
-/// machine; all others are host paths.
-pub fn translate_checkout(project: &Project, context: &Context, root: &Path) -> Translation {
+/// Translates a project in a temporary Git checkout, or in the folder at a path. Relative paths are handled as if they
+/// were on a remote machine; all others are host paths.
+pub fn translate_checkout(
+    project: &Project,
+    context: &Context,
+    checkout: impl Into<Checkout>,
+) -> Translation {
     let context = Context { remote: true, ..context.clone() };
-    translate_from(project, &context, Some(&clean_path(&root.to_string_lossy())))
+    translate_from(project, &context, Some(&checkout.into()))
 }
 
-fn translate_from(project: &Project, context: &Context, checkout: Option<&str>) -> Translation {
+fn translate_from(
+    project: &Project,
+    context: &Context,
+    checkout: Option<&Checkout>,
+) -> Translation {
     translate_within_limits(project, context, checkout).unwrap_or_else(|refusal| Translation {
         revision: empty(project, context),
         builds: Vec::new(),
@@ -183,15 +192,17 @@ fn empty(project: &Project, context: &Context) -> Revision {
 fn translate_within_limits(
     project: &Project,
     context: &Context,
-    checkout: Option<&str>,
+    checkout: Option<&Checkout>,
 ) -> Result<Translation, Note> {
     limits::check_counts(project)?;
     let mut notes = Notes::default();
     keys::add_notes(project, &mut notes);
     let mut builds = Vec::new();
     let mut deployments = BTreeMap::new();
-    let mut project_files = ProjectFiles::new(project, context.remote, checkout);
+    let root = checkout.map(|checkout| checkout.root.as_str());
+    let mut project_files = ProjectFiles::new(project, context.remote, root);
     limits::check_copies(project, &mut project_files)?;
+    files::encrypted::add_notes(project, root, &mut project_files, &mut notes);
     let (changed, folders) = match context.remote {
         true => folders::convert(project, checkout, &mut project_files, &mut notes),
         false => (Cow::Borrowed(project), Vec::new()),

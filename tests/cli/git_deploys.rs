@@ -131,7 +131,7 @@ fn app_follows_its_branch_and_shows_drift() {
         host.succeeds("deploy rm shop");
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
         host.refuses(&add, "cannot ask for confirmation");
-        let checkouts = fs::read_dir(host.sandbox.project().join("../data/git")).unwrap();
+        let checkouts = fs::read_dir(host.sandbox.project().join("../data/vcs")).unwrap();
         assert_eq!(checkouts.count(), 0);
     });
 }

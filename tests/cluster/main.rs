@@ -22,6 +22,8 @@ mod apps {
     mod docker_api;
     mod first_day;
     mod git_deploys;
+    mod git_folders;
+    mod git_servers;
     mod guestbook;
     mod health;
     mod input;

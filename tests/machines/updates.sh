@@ -149,11 +149,8 @@ check_git() {
   cp "$WORK/log" "$WORK/hook"
   step "a commit changes blog" commit blog two
   check "m1 listens for the webhook" on 1 'ss -Hltn sport 7402 | grep .'
-  step "the firewall blocks it" fails send_hook wrong
   check "m2 listens too" on 2 'ss -Hltn sport 7402 | grep .'
-  step "doctor finds the closed port" mentions 'does not allow 7402/tcp' complaints
-  step "doctor --fix opens it" mentions 'opened 7402/tcp' muster doctor --fix
-  check "a bad signature is refused" prints 403 send_hook wrong
+  check "the agent opens the port, and refuses a bad signature" prints 403 send_hook wrong
 }
 
 check_secrets() {

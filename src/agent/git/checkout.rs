@@ -13,11 +13,11 @@ use super::confined;
 use crate::apps::stored::variables::age_keys;
 use crate::handle::Agent;
 use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
-use muster_git::monorepo;
 use muster_git::remote::folder_name;
 use muster_git::repository::{Repository, with_clean_environment};
+use muster_git::{folders, monorepo};
 use muster_logic::core::Core;
-use muster_model::AppName;
+use muster_model::{AppName, clean_path};
 use muster_runtime::subprocess;
 
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -27,14 +27,19 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const NOTES_MAX: usize = 12;
 /// Maximum length of a note in characters.
 const NOTE_MAX: usize = 400;
-/// Folder in a jail that contains the repository.
-const JAIL_FILES: &str = "checkout";
+/// Folder of a checkout that contains the repository. In a jail, a repository named `bin` or `etc` must not become a
+/// folder in which programs are searched or configured.
+const TOP: &str = "checkout";
+/// Empty folders between that and the repository. They keep paths such as `../../data` apart from absolute ones.
+const PADDING: &str = "_/_/_/_/_/_/_/_/_/_/_/_/_/_/_/_";
+/// Where older versions had their checkouts. Never deleted: they have mounted data from there.
+const FORMER_FOLDER: &str = "git";
 /// The socket in a jail. The path of a socket can only have 107 bytes.
 const JAIL_SOCKET: &str = "api";
 
 /// Returns the folder that contains all checkouts.
 pub(super) fn folder(data_dir: &Path) -> PathBuf {
-    let folder = data_dir.join("git");
+    let folder = data_dir.join("vcs");
     std::path::absolute(&folder).unwrap_or(folder)
 }
 
@@ -95,11 +100,9 @@ impl<'a> Checkout<'a> {
         found.map_err(|error| ApiError::cluster(format!("bug: {error}")))?
     }
 
-    /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must
-    /// not become a folder in which programs are searched or configured.
+    /// Returns the path of the repository's files below the folder.
     fn inner_root(&self) -> PathBuf {
-        Path::new(if self.settings.confined { JAIL_FILES } else { "" })
-            .join(folder_name(&self.settings.url))
+        Path::new(TOP).join(PADDING).join(folder_name(&self.settings.url))
     }
 
     async fn download(&self) -> Result<String, ApiError> {
@@ -132,14 +135,38 @@ impl<'a> Checkout<'a> {
             Job::Apply { command, .. } => (false, Some(command)),
         };
         let (confined, name) = (self.settings.confined, app.clone());
-        let keys = move |core: &Core| age_keys(core.state(), confined, name.as_ref());
-        let age_keys = self.agent.cluster()?.core.query(keys).await?;
-        let job = CheckoutJob { root, jail: None, project, app, command, inspect, age_keys };
+        let repository = folders::repository_id(self.settings, self.branch);
+        let id = repository.clone();
+        let stored = move |core: &Core| {
+            let (state, name) = (core.state(), name.as_ref());
+            (age_keys(state, confined, name), folders::known(state, name, id.as_ref()))
+        };
+        let (age_keys, known) = self.agent.cluster()?.core.query(stored).await?;
+        let former = folder(&self.agent.config.data_dir).with_file_name(FORMER_FOLDER);
+        let (top, former) = (Some(self.folder.join(TOP)), Some(former).filter(|_| !confined));
+        let job = CheckoutJob {
+            root,
+            jail: None,
+            project,
+            app,
+            command,
+            inspect,
+            age_keys,
+            top,
+            former,
+            repository,
+            known,
+        };
         if !self.settings.confined {
             return self.run_program(&job, yes, &self.agent.config.socket).await;
         }
         let (top, jail) = (Path::new("/"), Some(self.folder.clone()));
-        let job = CheckoutJob { root: top.join(self.inner_root()), jail, ..job };
+        let job = CheckoutJob {
+            root: top.join(self.inner_root()),
+            top: Some(top.join(TOP)),
+            jail,
+            ..job
+        };
         let (inside, outside) = (top.join(JAIL_SOCKET), self.folder.join(JAIL_SOCKET));
         let run = self.run_program(&job, yes, &inside);
         confined::with_socket(self.agent, &outside, job.app.as_ref(), run).await
@@ -163,9 +190,13 @@ impl<'a> Checkout<'a> {
         let result = subprocess::run(command, "muster up", &input, limit).await;
         let result = result.map_err(ApiError::cluster)?;
         // Users know paths relative to the repository.
-        let root = job.root.display().to_string();
+        let root = PathBuf::from(clean_path(&job.root.to_string_lossy()));
         let text = |bytes: &[u8]| {
-            String::from_utf8_lossy(bytes).replace(&format!("{root}/"), "").replace(&root, ".")
+            let above = root.ancestors().take(PADDING.split('/').count() + 1).enumerate();
+            above.fold(String::from_utf8_lossy(bytes).into_owned(), |text, (n_up, folder)| {
+                let (folder, up) = (folder.display().to_string(), "../".repeat(n_up));
+                text.replace(&format!("{folder}/"), &up).replace(&folder, &format!("{up}."))
+            })
         };
         let stderr = text(&result.stderr);
         let output =

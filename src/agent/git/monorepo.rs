@@ -11,7 +11,6 @@ use crate::handle::Agent;
 use muster_api::{ApiError, CheckoutResult, GitRequest, MonorepoPreview, StoredChanged};
 use muster_git::monorepo::{Inspected, Neighbors, assign, skipped_notes};
 use muster_git::records::{self, Listing, Part, TrackedApp};
-use muster_git::repository::Repository;
 use muster_git::steps;
 use muster_logic::core::Core;
 use muster_model::AppName;
@@ -38,8 +37,9 @@ async fn run_each(
 fn inspected(results: &Results, old: &Listing) -> BTreeMap<String, Result<Inspected, String>> {
     let convert = |(folder, result): (&String, &Result<CheckoutResult, ApiError>)| {
         let result = match result.clone() {
-            Ok(CheckoutResult { plan, digest, networks, .. }) => {
-                Ok(Inspected { app: plan.app, digest, networks })
+            Ok(CheckoutResult { plan, digest, networks, folders, .. }) => {
+                let shares_folders = folders.values().any(|folder| !folder.is_own);
+                Ok(Inspected { app: plan.app, digest, networks, shares_folders })
             }
             Err(error) => Err(steps::reason(&error, old.problems.get(folder).cloned())),
         };
@@ -67,7 +67,7 @@ pub(super) async fn plan(
     cluster: &Cluster,
     settings: &GitRequest,
 ) -> Result<MonorepoPreview, ApiError> {
-    let repository = Repository::open(settings, false).await?;
+    let repository = super::open(cluster, settings, false).await?;
     let (branch, commit) = repository.head(settings.branch.as_deref()).await?;
     let checkout = Checkout::new(agent, &repository, (&branch, &commit), None);
     let planned = (run_each(&checkout, settings, Job::Plan).await, checkout.subject().await);

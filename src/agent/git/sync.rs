@@ -10,11 +10,20 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, short_commit};
 use muster_git::records::{self, Deployed, Listing, Part, Pending, Status, TrackedApp};
-use muster_git::repository::Repository;
-use muster_git::{steps, view};
+use muster_git::{folders, steps, view};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_views::history::fingerprint;
+
+/// How a check has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Done,
+    /// The repository could not be read.
+    Unread,
+    /// A commit was tried and has failed.
+    Failed,
+}
 
 /// A check in progress.
 pub(super) struct SyncRound<'a> {
@@ -40,23 +49,22 @@ impl<'a> SyncRound<'a> {
         Self { agent, cluster, tracked, saved, may_retry, has_failed: false }
     }
 
-    /// Runs the check. A host that is not the polling host takes over if it can read the repository. Returns true if a
-    /// commit was tried and has failed.
+    /// Runs the check. A host that is not the polling host takes over if it can read the repository.
     ///
     /// # Errors
     ///
     /// If the status cannot be stored.
-    pub(super) async fn run(mut self) -> Result<bool, ApiError> {
+    pub(super) async fn run(mut self) -> Result<Outcome, ApiError> {
         let source = self.tracked.source.clone();
         let looked_up = async {
-            let repository = Repository::open(&source.settings, source.by_member).await?;
+            let repository = super::open(self.cluster, &source.settings, source.by_member).await?;
             let (_, latest) = repository.head(Some(&source.branch)).await?;
             Ok::<_, ApiError>((repository, latest))
         };
         let looked_up = looked_up.await;
-        let folders =
+        let listed =
             self.tracked.status.listing.iter().flat_map(|listing| listing.folders.values());
-        for app in folders.map(|folder| &folder.app).chain([&self.tracked.app]) {
+        for app in listed.map(|folder| &folder.app).chain([&self.tracked.app]) {
             self.agent.git.record_check(app, self.cluster.core.now().wall);
         }
         match looked_up {
@@ -69,18 +77,36 @@ impl<'a> SyncRound<'a> {
                     Checkout::new(self.agent, &repository, commit, Some(&self.tracked.app));
                 let result = match self.tracked.is_monorepo() {
                     true => self.follow_folders(&checkout).await,
-                    false => self.follow(&checkout, true).await,
+                    false => self.follow_app(&checkout).await,
                 };
                 checkout.remove().await;
                 result?;
             }
-            Err(_) if *self.tracked.poller() != self.cluster.host => return Ok(false),
+            Err(_) if *self.tracked.poller() != self.cluster.host => return Ok(Outcome::Unread),
             Err(error) => {
                 let old = self.tracked.status.unreadable.take();
                 self.tracked.status.unreadable = Some(steps::reason(&error, old));
+                return self.finish().await.map(|_| Outcome::Unread);
             }
         }
-        self.finish().await
+        Ok(if self.finish().await? { Outcome::Failed } else { Outcome::Done })
+    }
+
+    /// Records the folders of a commit that an older version has deployed, so that other apps find its volumes, and
+    /// the next commit can be compared with it.
+    async fn record_old_folders(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
+        let followed = self.tracked.clone();
+        let unrecorded = move |core: &Core| folders::unrecorded(core.state(), &followed);
+        let Some(commit) = self.cluster.core.query(unrecorded).await? else { return Ok(()) };
+        let older = checkout.of(&commit);
+        let files = if commit == checkout.commit { checkout } else { &older };
+        let inspected = files.run(&self.tracked.source.settings, Job::Inspect).await;
+        older.remove().await;
+        if let Some(deployed) = &mut self.tracked.status.deployed {
+            // The server may no longer have the commit.
+            deployed.folders = Some(inspected.map(|done| done.folders).unwrap_or_default());
+        }
+        self.save().await
     }
 
     async fn finish(mut self) -> Result<bool, ApiError> {
@@ -89,6 +115,22 @@ impl<'a> SyncRound<'a> {
         (status.is_busy, status.handled) = (false, status.handled.max(requested));
         self.save().await?;
         Ok(self.has_failed)
+    }
+
+    /// Follows the commit of an app with its own source. One that changes nothing for it starts no stopped service.
+    async fn follow_app(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
+        let app = self.tracked.app.clone();
+        let has_stopped = move |core: &Core| {
+            let current = core.state().winner(&app);
+            current.is_some_and(|it| it.deployments.values().any(|it| it.held.is_some()))
+        };
+        let is_new = self.saved.latest.as_ref().is_some_and(|old| old != checkout.commit);
+        if is_new && self.cluster.core.query(has_stopped).await? {
+            let inspected = checkout.run(&self.tracked.source.settings, Job::Inspect).await;
+            let digest = inspected.ok().map(|done| done.digest);
+            steps::skip_if_unchanged(&mut self.tracked, checkout.commit, digest.as_deref());
+        }
+        self.follow(checkout, true).await
     }
 
     /// Lists the folders of a monorepo, and runs a round for each of its apps.
@@ -106,6 +148,11 @@ impl<'a> SyncRound<'a> {
             all.find(|one| one.tracked.app == name).map(|one| one.apps).unwrap_or_default()
         };
         let mut apps = self.cluster.core.query(apps).await?;
+        for (_, app) in &mut apps {
+            let mut round = Self::new(self.agent, self.cluster, app.clone(), self.may_retry);
+            round.record_old_folders(checkout).await?;
+            *app = round.tracked;
+        }
         for stage in apps.iter().map(|(folder, _)| folder.stage).collect::<BTreeSet<_>>() {
             let mut rounds = Vec::new();
             for (folder, app) in apps.extract_if(.., |(folder, _)| folder.stage == stage) {
@@ -165,6 +212,8 @@ impl<'a> SyncRound<'a> {
     /// Applies or plans the newest commit. An app of a monorepo leaves it to that to store that it is busy.
     async fn follow(&mut self, checkout: &Checkout<'_>, stores_busy: bool) -> Result<(), ApiError> {
         let latest = checkout.commit;
+        self.record_old_folders(checkout).await?;
+        folders::accept_approved(&mut self.tracked);
         self.forget_old_failure(latest);
         let waits = steps::awaits_approval(&self.tracked, latest);
         self.tracked.status.pending.take_if(|pending| !waits || pending.commit != latest);
@@ -222,6 +271,7 @@ impl<'a> SyncRound<'a> {
             approved_by: approval.and_then(|approval| approval.by.clone()),
             digest: done.digest,
             unchanged_at: None,
+            folders: Some(done.folders),
         };
         let old = self.tracked.clone();
         let ran = move |core: &Core| view::last_good_commit(core.state(), &old).cloned();

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::checkout;
-use super::sync::SyncRound;
+use super::sync::{Outcome, SyncRound};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_git::records::{self, Polled, TrackedApp};
@@ -38,6 +38,8 @@ struct Schedule {
     vacant_since: Option<Instant>,
     /// Number of consecutive attempts that failed, and when the last one ended.
     failures: Option<(u32, Instant)>,
+    /// Number of consecutive rounds that could not read the repository.
+    n_unread: u32,
 }
 
 impl Schedule {
@@ -49,11 +51,15 @@ impl Schedule {
         takeover: Option<Duration>,
     ) -> bool {
         let every = settings::poll_interval(&followed.source.settings);
+        let pause = steps::pause(every, self.n_unread, self.failures.map_or(0, |(n, _)| n));
         let has_rested = |pause| self.ended.is_none_or(|ended_at| ended_at.elapsed() >= pause);
         self.vacant_since = takeover.and(self.vacant_since.or_else(|| Some(Instant::now())));
         let is_due = match self.vacant_since.zip(takeover) {
-            Some((since, delay)) => since.elapsed() >= delay && has_rested(every.max(delay)),
-            None => is_poller && (*triggers != self.triggers || has_rested(every)),
+            Some((since, delay)) => {
+                let has_tried = self.ended.is_some_and(|ended| ended > since);
+                since.elapsed() >= delay && (!has_tried || has_rested(pause.max(delay)))
+            }
+            None => is_poller && (*triggers != self.triggers || has_rested(pause)),
         };
         is_due && !self.is_running
     }
@@ -67,9 +73,11 @@ impl Schedule {
         self.failures.is_none_or(|(n, at)| at.elapsed() >= steps::backoff(every, n))
     }
 
-    fn end(&mut self, has_failed: bool) {
+    fn end(&mut self, outcome: Outcome) {
         (self.is_running, self.ended) = (false, Some(Instant::now()));
-        if has_failed {
+        self.n_unread =
+            if outcome == Outcome::Unread { self.n_unread.saturating_add(1) } else { 0 };
+        if outcome == Outcome::Failed {
             let n_failures = self.failures.map_or(0, |(n, _)| n);
             self.failures = Some((n_failures.saturating_add(1), Instant::now()));
         }
@@ -119,8 +127,8 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
             () = agent.git.woken() => None,
             () = cluster.core.pause_or_poll(POLL_INTERVAL, !schedules.is_empty()) => None,
         };
-        if let Some((app, has_failed)) = result {
-            schedules.entry(app).or_default().end(has_failed);
+        if let Some((app, outcome)) = result {
+            schedules.entry(app).or_default().end(outcome);
         }
     }
 }
@@ -129,24 +137,24 @@ fn is_removed(cluster: &Cluster) -> bool {
     *cluster.removed.borrow()
 }
 
-/// Runs a round unless it becomes obsolete. Returns its app, and whether it has failed.
+/// Runs a round unless it becomes obsolete. Returns its app, and how it has ended.
 async fn run_round(
     agent: &Agent,
     cluster: &Cluster,
     followed: TrackedApp,
     may_retry: bool,
-) -> (AppName, bool) {
+) -> (AppName, Outcome) {
     let round = SyncRound::new(agent, cluster, followed.clone(), may_retry);
     // Dropping a round kills its programs. A revision or status that it has begun to store is still completed.
     let result = tokio::select! {
         result = round.run() => result,
-        () = until_obsolete(cluster, &followed) => Ok(false),
+        () = until_obsolete(cluster, &followed) => Ok(Outcome::Done),
     };
-    let has_failed = result.unwrap_or_else(|error| {
+    let outcome = result.unwrap_or_else(|error| {
         tracing::warn!(app = %followed.app, %error, "cannot store the status of a Git source");
-        true
+        Outcome::Failed
     });
-    (followed.app, has_failed)
+    (followed.app, outcome)
 }
 
 /// Returns once the settings are replaced or removed, or a third host has taken over.

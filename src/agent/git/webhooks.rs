@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::errors::not_found;
 use crate::handle::Agent;
 use muster_api::{ApiError, NewWebhook, StoredChanged, WebhookRequest, WebhookView};
+use muster_doctor::Port;
 use muster_git::records;
 use muster_git::webhooks::{Push, Webhook, listener};
 use muster_logic::core::Core;
@@ -27,7 +28,10 @@ pub(super) fn views(core: &Core) -> Vec<WebhookView> {
 }
 
 fn view(core: &Core, hook: &Webhook) -> WebhookView {
-    hook.view(core.state(), core.facts().address.ip())
+    let floating = crate::floating::list(core).into_iter();
+    let best =
+        floating.min_by_key(|it| (it.settings.hosts.len() == 1, it.settings.address.is_ipv6()));
+    hook.view(core.state(), best.map_or(core.facts().address.ip(), |it| it.settings.address))
 }
 
 pub(super) async fn create(
@@ -109,12 +113,21 @@ async fn serve(port: u16, hooks: &[Webhook], on_push: &(impl Fn(&Webhook) + Sync
     let mut is_logged = false;
     loop {
         match listen(port) {
-            Ok(socket) => listener::serve(socket, &hooks, on_push).await,
+            Ok(socket) => {
+                _ = tokio::join!(open_firewall(port), listener::serve(socket, &hooks, on_push))
+            }
             Err(error) if !is_logged => tracing::warn!(%error, "cannot receive webhooks"),
             Err(_) => {}
         }
         is_logged = true;
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn open_firewall(port: u16) {
+    for finding in muster_doctor::open_ports(vec![Port::for_webhook(port)]).await {
+        // `muster doctor` reports a port that stays closed.
+        tracing::info!(result = finding.found, "opening the port for webhooks");
     }
 }
 

@@ -124,7 +124,10 @@ async fn confirm_commit(
 ) -> Result<String, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let view = context.client().git_source(app).await?;
-    let Some((pending, plan)) = view.pending_commit.zip(view.pending_plan) else {
+    let is_meant = |pending: &String| {
+        named.as_ref().is_none_or(|it| pending.starts_with(&it.to_ascii_lowercase()))
+    };
+    let Some((pending, plan)) = view.pending_commit.filter(is_meant).zip(view.pending_plan) else {
         // The agent knows whether a failed commit only lacks an approval.
         if let Some(commit) = named {
             context.set_interrupt_hint(wait::status_hint(app));

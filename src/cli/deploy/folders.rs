@@ -14,7 +14,7 @@ use muster_api::client::Client;
 use muster_api::{Advice, FillVolume, PlanPreview};
 use muster_model::{Intent, SealedRevision};
 use muster_os::Stat;
-use muster_translate::Folder;
+use muster_translate::{Folder, committed_files};
 
 /// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
 const BYTES_MAX: u64 = 10_000_000_000;
@@ -58,7 +58,14 @@ impl FolderVolume<'_> {
 
     /// Returns what happens with the folder, if it has anything that users may expect in the container.
     fn advice(&self) -> Option<Advice> {
-        let Self { folder: Folder { service, .. }, name, stats, .. } = self;
+        let Self { folder: Folder { service, git, path, .. }, name, stats, .. } = self;
+        if git.is_some() {
+            committed_files(path.as_ref()).next()?;
+            let message = format!("`{name}` is a volume, which only the first commit fills");
+            let hint =
+                format!("if `{service}` only reads it, add `:ro`, so that each commit updates it");
+            return Some(Advice { message, hint: Some(hint) });
+        }
         let (message, hint) = match (self.exists, stats.files) {
             (false, 0) => return None,
             (false, files) => {
@@ -218,7 +225,8 @@ async fn find<'w>(
         if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
             let message = format!(
                 "host `{}` is not responding and may already have the data of `{}`",
-                silent.host, folder.path
+                silent.host,
+                if folder.git.is_some() { &one.name } else { &folder.path }
             );
             return Err(CliError::cluster(message)
                 .hint("try again when it is back, or remove it with `muster node rm`"));

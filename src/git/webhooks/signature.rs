@@ -7,14 +7,48 @@ use subtle::ConstantTimeEq;
 
 use super::SECRET_PREFIX;
 
-/// Headers with the hexadecimal HMAC of the body, and its prefix: of GitHub, Forgejo and Gitea.
-const BODY_SIGNATURES: [(&str, &str); 3] =
-    [("x-hub-signature-256", "sha256="), ("x-forgejo-signature", ""), ("x-gitea-signature", "")];
+/// Headers with the hexadecimal HMAC of the body, and its prefix: of GitHub, Forgejo, Gitea and Bitbucket.
+const BODY_SIGNATURES: [(&str, &str); 4] = [
+    ("x-hub-signature-256", "sha256="),
+    ("x-forgejo-signature", ""),
+    ("x-gitea-signature", ""),
+    ("x-hub-signature", "sha256="),
+];
 
 /// A request whose headers may be authentic.
 pub(super) struct Verifier {
     /// The HMAC so far, and the signatures that the request claims. `None` if the headers are proof enough.
     signed: Option<(Context, Vec<Vec<u8>>)>,
+    form: Option<Form>,
+}
+
+/// The HMAC of the value in a form with a single field. Gitea signs that, and GitHub the whole body.
+struct Form {
+    hmac: Context,
+    is_in_value: bool,
+    /// The digits so far, after a `%`.
+    escape: Option<Vec<u8>>,
+}
+
+impl Form {
+    fn update(&mut self, body: &[u8]) {
+        let mut value = Vec::with_capacity(body.len());
+        for &byte in body {
+            match (&mut self.escape, byte) {
+                _ if !self.is_in_value => self.is_in_value = byte == b'=',
+                (Some(digits), _) if digits.is_empty() => digits.push(byte),
+                (Some(digits), _) => {
+                    value
+                        .extend(HEXLOWER_PERMISSIVE.decode(&[digits[0], byte]).unwrap_or_default());
+                    self.escape = None;
+                }
+                (None, b'%') => self.escape = Some(Vec::new()),
+                (None, b'+') => value.push(b' '),
+                (None, _) => value.push(byte),
+            }
+        }
+        self.hmac.update(&value);
+    }
 }
 
 impl Verifier {
@@ -26,7 +60,11 @@ impl Verifier {
             BODY_SIGNATURES.iter().find_map(|(name, prefix)| header(name)?.strip_prefix(prefix));
         if let Some(signature) = of_body {
             let claimed = HEXLOWER_PERMISSIVE.decode(signature.as_bytes()).ok()?;
-            return Some(Self { signed: Some((start(secret.as_bytes()), vec![claimed])) });
+            let hmac = start(secret.as_bytes());
+            let is_form = header("content-type").is_some_and(|it| it.contains("form-urlencoded"));
+            let form =
+                is_form.then(|| Form { hmac: hmac.clone(), is_in_value: false, escape: None });
+            return Some(Self { signed: Some((hmac, vec![claimed])), form });
         }
         // GitLab's signing token follows Standard Webhooks.
         if let Some(signatures) = header("webhook-signature") {
@@ -37,23 +75,25 @@ impl Verifier {
             );
             let claimed = signatures.split(' ').filter_map(|one| one.strip_prefix("v1,"));
             let claimed = claimed.filter_map(|one| BASE64.decode(one.as_bytes()).ok());
-            return Some(Self { signed: Some((hmac, claimed.collect())) });
+            return Some(Self { signed: Some((hmac, claimed.collect())), form: None });
         }
         // Its secret token is the secret itself.
         is_equal(header("x-gitlab-token")?.as_bytes(), secret.as_bytes())
-            .then_some(Self { signed: None })
+            .then_some(Self { signed: None, form: None })
     }
 
     pub(super) fn update(&mut self, body: &[u8]) {
         if let Some((hmac, _)) = &mut self.signed {
             hmac.update(body);
         }
+        self.form.iter_mut().for_each(|form| form.update(body));
     }
 
     pub(super) fn verify(self) -> bool {
         self.signed.is_none_or(|(hmac, claimed)| {
-            let expected = hmac.sign();
-            claimed.iter().any(|one| is_equal(one, expected.as_ref()))
+            let mut expected =
+                self.form.map(|form| form.hmac).into_iter().chain([hmac]).map(Context::sign);
+            expected.any(|expected| claimed.iter().any(|one| is_equal(one, expected.as_ref())))
         })
     }
 }
@@ -89,6 +129,12 @@ mod tests {
             assert!(!accepts(secret, &[(name, prefix)], body));
         }
         assert!(!accepts(secret, &[], body));
+        let form =
+            [("x-gitea-signature", hmac), ("content-type", "application/x-www-form-urlencoded")];
+        assert!(
+            accepts(secret, &form, "payload=Hello%2C+World%21") && accepts(secret, &form, body)
+        );
+        assert!(!accepts(secret, &form, "payload=Hello%2C+World%3F"));
     }
 
     /// The example of Standard Webhooks.

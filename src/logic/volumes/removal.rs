@@ -64,6 +64,7 @@ impl Removal {
         }
         // Hosts may have folders that no stored revision mounts any more. Those of a rehearsal are clones.
         let existing = view.hosts.values().flat_map(|host| &host.facts.volumes);
+        let existing = existing.filter(|name| name.starts_with(&format!("{app}_")));
         let folders = own.iter().chain(existing).filter(|_| !last.is_rehearsal());
         let folders: BTreeMap<String, String> = folders
             .filter_map(|name| Some((name.clone(), folder_of_volume(view, app, name)?)))

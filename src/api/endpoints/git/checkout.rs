@@ -1,5 +1,6 @@
 //! What an agent exchanges with the process that deploys a checkout. No route has these types.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{GitPlan, GitProject};
 use crate::Submitted;
 use muster_model::{AppName, SharedNetworks};
+pub use muster_translate::{RepositoryFolder, RepositoryFolders};
 
 /// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,6 +31,18 @@ pub struct CheckoutJob {
     /// Keys for encrypted env files, one per line.
     #[serde(default)]
     pub age_keys: String,
+    /// An otherwise empty folder far enough above `root` to contain all relative paths.
+    #[serde(default)]
+    pub top: Option<PathBuf>,
+    /// The folder in which older versions had their checkouts.
+    #[serde(default)]
+    pub former: Option<PathBuf>,
+    /// Identifies the repository and its branch. `None` if the app may not share folders.
+    #[serde(default)]
+    pub repository: Option<String>,
+    /// The folders of the app, and of those that it may share them with.
+    #[serde(default)]
+    pub known: BTreeMap<AppName, RepositoryFolders>,
 }
 
 impl fmt::Debug for CheckoutJob {
@@ -49,6 +63,9 @@ pub struct CheckoutResult {
     /// The networks of the app.
     #[serde(default)]
     pub networks: SharedNetworks,
+    /// The folders that are volumes.
+    #[serde(default)]
+    pub folders: RepositoryFolders,
     /// The new revision, unless the job only planned.
     pub submitted: Option<Submitted>,
 }

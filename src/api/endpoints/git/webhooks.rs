@@ -21,7 +21,7 @@ pub struct WebhookRequest {
 pub struct WebhookView {
     /// URL of the repository.
     pub url: String,
-    /// Where the host that responds receives it. All hosts use the same port and path.
+    /// Where to send it: a floating address, or without one the host that responds. All hosts use the same port and path.
     pub endpoint: String,
     /// Time of the last authentic request in seconds since 1970.
     pub received: Option<u64>,

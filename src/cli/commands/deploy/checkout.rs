@@ -1,8 +1,11 @@
 //! `muster deploy checkout`, which agents run: plans or applies the files of a commit like `muster up`. Reads a
 //! [`CheckoutJob`] from standard input, and writes the result or the error as JSON.
 
+mod folders;
+
 use std::path::{Path, PathBuf};
 
+use data_encoding::BASE64;
 use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
 use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
@@ -14,18 +17,29 @@ use crate::ui::printer;
 use crate::{Context, build};
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
-use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, ErrorKind, GitPlan, GitProject};
+use muster_api::{
+    Advice, ApiError, CheckoutJob, CheckoutResult, ErrorKind, GitPlan, GitProject,
+    RepositoryFolders,
+};
 use muster_compose::has_project;
 use muster_model::{
     AppName, HostId, MountSource, Origin, Revision, SealedRevision, SharedNetworks, WallSeconds,
-    clean_path, relative_to,
+    clean_path, is_within, relative_to, sha256_hex,
 };
-use muster_translate::{Build, BuildContext};
+use muster_translate::{Build, BuildContext, Checkout, Translation};
 
 /// Maximum number of changes or notes in the result. The agent stores it on every host.
 const LISTED_MAX: usize = 50;
 /// Maximum length of an error in characters.
 const ERROR_MAX: usize = 8000;
+/// Start of the text that stands for a file in Git LFS. Its length is a multiple of 3, so base64 needs no padding.
+const LFS_POINTER: &[u8; 36] = b"version https://git-lfs.github.com/s";
+/// The loader's hint for a missing `env_file`, and the one that fits a repository, which should have no passwords.
+const ENV_FILE_HINTS: (&str, &str) = (
+    "create it, or set `required: false` for it",
+    "commit it encrypted with SOPS; or store its values with `muster secret create --variable`, use them \
+     as `${NAME}` under `environment`, and set `required: false` for the file",
+);
 
 pub(super) async fn run(yes: bool, context: &Context) -> CliResult {
     // An agent that restarts deletes the checkout, and a build must not continue with part of it. This only fails for
@@ -54,13 +68,20 @@ async fn execute(
     if let Some(jail) = &job.jail {
         enter_jail(jail)?;
         if job.app.is_none() {
-            return Ok(without_changes(load::project_name(&project(&job)?)?));
+            return Ok(without_changes(load::project_name(&project(&job, None)?)?));
         }
     }
     let client = context.client();
+    let app = match &job.app {
+        Some(app) => app.clone(),
+        None => load::project_name(&project(&job, None)?)?,
+    };
+    let project = project(&job, Some(folders::describe(&job, &app, &client).await?))?;
     // Warnings go to standard error, where the agent collects them.
-    let mut wanted = DesiredApp::load(Selection::default(), project(&job)?, "up", context).await?;
-    check_mounts(&wanted.translation.revision, &job.root)?;
+    let mut wanted = DesiredApp::load(Selection::default(), project, "up", context).await?;
+    check_mounts(&wanted.translation.revision, &job)?;
+    check_large_files(&wanted.translation, &job.root, context)?;
+    let folders = folders::records(&job, &wanted.translation, &client).await?;
     if job.jail.is_some() {
         check_builds(&wanted.translation.builds)?;
     }
@@ -70,7 +91,8 @@ async fn execute(
         build::name_images(&client, &mut wanted.translation).await?;
         let revision = wanted.translation.revision;
         return Ok(CheckoutResult {
-            digest: digest(&revision),
+            digest: digest(&revision, &folders),
+            folders,
             networks,
             ..without_changes(revision.app)
         });
@@ -90,11 +112,12 @@ async fn execute(
     };
     let planned = CheckoutResult {
         plan,
-        digest: digest(&wanted.translation.revision),
+        digest: digest(&wanted.translation.revision, &folders),
+        folders,
         networks,
         submitted: None,
     };
-    let Some(command) = job.command else { return Ok(planned) };
+    let Some(command) = &job.command else { return Ok(planned) };
     let risks = folder_switch::describe(&wanted, &client).await?;
     if !risks.is_empty() && !yes {
         return Err(Failure(ApiError {
@@ -104,15 +127,21 @@ async fn execute(
         }));
     }
     wanted.is_data_confirmed = true;
+    folders::prepare(&job, &mut wanted.translation, &client).await?;
     // Without progress, the error of a failed build contains its last lines.
-    let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
+    let applied = up::apply_project(wanted, command, None, &context.silent()).await?;
     Ok(CheckoutResult { submitted: Some(applied.submitted), ..planned })
 }
 
-/// Hashes a revision without its origin. The names of its built images are hashes of their contexts.
-fn digest(revision: &Revision) -> String {
+/// Hashes a revision without its origin, and the files for its volumes. The names of its built images are hashes of
+/// their contexts.
+fn digest(revision: &Revision, folders: &RepositoryFolders) -> String {
     let origin = Origin { host: HostId::new(""), at: WallSeconds(0), ..revision.origin.clone() };
-    SealedRevision::new(Revision { origin, ..revision.clone() }).id().as_str()[..32].to_owned()
+    let sealed = SealedRevision::new(Revision { origin, ..revision.clone() });
+    let (id, files) =
+        (sealed.id().as_str(), String::from_iter(folders.values().map(|it| &*it.content)));
+    let hash = if files.is_empty() { id } else { &sha256_hex(format!("{id}{files}").as_bytes()) };
+    hash[..32].to_owned()
 }
 
 /// Makes a folder the root of the file system. No path or link in the repository can then lead to a file of the host,
@@ -130,6 +159,7 @@ fn without_changes(app: AppName) -> CheckoutResult {
         plan,
         digest: String::new(),
         networks: SharedNetworks::default(),
+        folders: RepositoryFolders::new(),
         submitted: None,
     }
 }
@@ -146,7 +176,7 @@ fn check_builds(builds: &[Build]) -> Result<(), CliError> {
 }
 
 /// Returns the options that select the project in the checkout.
-fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
+fn project(job: &CheckoutJob, checkout: Option<Checkout>) -> Result<ProjectArgs, CliError> {
     let GitProject { path, files, profiles, env_files, mut variables } = job.project.clone();
     let mut files: Vec<PathBuf> = files.into_iter().map(PathBuf::from).collect();
     let mut folder = PathBuf::from(clean_path(&job.root.join(&path).to_string_lossy()));
@@ -169,7 +199,7 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
         env_files: env_files.into_iter().map(PathBuf::from).collect(),
         folder: Some(folder),
         checkout: Some(CheckoutArgs {
-            root: job.root.clone(),
+            root: checkout.unwrap_or_else(|| Checkout::from(&job.root)),
             variables,
             age_keys: job.age_keys.clone(),
         }),
@@ -178,18 +208,47 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
 }
 
 /// Refuses mounts that still refer to the checkout, which is deleted afterwards.
-fn check_mounts(revision: &Revision, root: &Path) -> Result<(), CliError> {
+fn check_mounts(revision: &Revision, job: &CheckoutJob) -> Result<(), CliError> {
     let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
     let binds = mounts.filter_map(|mount| match &mount.source {
         MountSource::Bind { path, .. } => Some(path.clone()),
         MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
     });
-    let root = clean_path(&root.to_string_lossy());
+    // Above `top` are the folder of this checkout, and that of all checkouts.
+    let n_up = if job.top.is_some() && job.jail.is_none() { 2 } else { 0 };
+    let all = folders::top(job).ancestors().nth(n_up).unwrap_or(&job.root);
+    let all = clean_path(&all.to_string_lossy());
     for path in binds.chain(revision.volumes.values().filter_map(|volume| volume.bound_path())) {
-        if let Some(inside) = relative_to(&path, &root) {
-            return Err(CliError::user(format!("cannot mount `./{inside}` from a repository"))
+        if is_within(&path, &all) {
+            let inside = relative_to(&path, &clean_path(&job.root.to_string_lossy()));
+            let path = inside.map_or_else(|| path.clone(), |inside| format!("./{inside}"));
+            return Err(CliError::user(format!("cannot mount `{path}` from a repository"))
                 .hint("commit it and mount it read-only, or use a named volume"));
         }
+    }
+    Ok(())
+}
+
+/// Refuses to mount the pointers that Git LFS leaves in place of files, and warns if images or volumes may get some.
+fn check_large_files(
+    translation: &Translation,
+    root: &Path,
+    context: &Context,
+) -> Result<(), CliError> {
+    let pointer = BASE64.encode(LFS_POINTER);
+    if let Some(file) = translation.revision.files().find(|it| it.content.starts_with(&pointer)) {
+        return Err(CliError::user(format!(
+            "the file for `{}` is in Git LFS, which is not fetched",
+            file.target
+        ))
+        .hint("commit it without LFS, or put it into an image in a registry"));
+    }
+    let attributes = std::fs::read_to_string(root.join(".gitattributes")).unwrap_or_default();
+    if attributes.contains("filter=lfs") && translation.builds.len() + translation.folders.len() > 0
+    {
+        context
+            .printer
+            .warn("files in Git LFS are not fetched: builds and volumes get their pointers");
     }
     Ok(())
 }
@@ -214,6 +273,7 @@ fn flatten_error(error: CliError) -> ApiError {
     });
     let text = problems.chain(excerpt).collect::<Vec<_>>().join("\n");
     let text = text.lines().map(printer::uncoloured).collect::<Vec<_>>().join("\n");
+    let text = text.replace(ENV_FILE_HINTS.0, ENV_FILE_HINTS.1);
     let message: String = text.trim_start_matches("error: ").chars().take(ERROR_MAX).collect();
     match kind {
         Kind::User | Kind::Usage => ApiError::user(message).hint_if(hint),

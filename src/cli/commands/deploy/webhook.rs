@@ -8,7 +8,7 @@ use muster_api::{RepositoryUrl, WebhookRequest, WebhookView};
 
 /// Let a Git server report pushes, so that they are deployed at once
 ///
-/// Works with GitHub, GitLab, Gitea and Forgejo. A webhook only makes the cluster poll the repository.
+/// Works with GitHub, GitLab, Bitbucket, Gitea and Forgejo. A webhook only makes the cluster poll the repository.
 #[derive(Debug, clap::Args)]
 pub(super) struct WebhookArgs {
     #[command(subcommand)]
@@ -46,9 +46,14 @@ pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
             context.printer.data(&format!("address  {}", new.webhook.endpoint))?;
             context.printer.data(&format!("secret   {}", new.secret))?;
             context.printer.say("add both as a push webhook in the repository's settings; the secret is not shown again");
-            context.printer.say(&format!(
-                "if the hosts have a firewall, open TCP port {port} with `muster doctor --fix`"
-            ));
+            if client.floating_addresses().await.is_ok_and(|all| all.is_empty())
+                && client.nodes().await.is_ok_and(|all| all.len() > 1)
+            {
+                context.printer.say(
+                    "this address fails with its host; for one that does not, run `muster network address \
+                     add`, and then `muster deploy webhook ls`",
+                );
+            }
             Ok(Outcome::Done)
         }
         WebhookCommand::Ls => {
