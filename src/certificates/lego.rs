@@ -12,7 +12,7 @@ use muster_logic::ingress::certificates::needed_with;
 use muster_model::{AcmeAccount, ContainerSpec, DnsProvider, FileSpec, KeyPair, Sites};
 
 /// The default image.
-pub const IMAGE: &str = "goacme/lego:v4.29.0";
+pub const IMAGE: &str = "goacme/lego:v4.35.2";
 /// Maximum length of lego's output in an error message, in characters.
 const MESSAGE_MAX: usize = 500;
 /// Shorter values are settings such as timeouts, and hiding them would garble messages.

@@ -55,7 +55,7 @@ pub(super) struct SetArgs {
     /// DNS server that lego queries, if those of the hosts hide your public zone; can be repeated
     #[arg(long, value_name = "HOST[:PORT]", requires = "dns_provider")]
     dns_resolver: Vec<String>,
-    /// Image with lego 4 and a shell [default: goacme/lego:v4.29.0]
+    /// Image with lego 4 and a shell [default: goacme/lego:v4.35.2]
     #[arg(long, value_name = "IMAGE", requires = "dns_provider")]
     dns_image: Option<String>,
     /// Use one certificate for all sites directly below a domain; can be repeated. An empty text removes all
