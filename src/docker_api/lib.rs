@@ -4,6 +4,7 @@
 //!
 //! - The agent starts the [`process`] and sends it catalogs through a [`Feeder`]. [`listeners`] survive its upgrades.
 //! - The [`store`] has the replicas as [`render`] writes them, and turns their changes into [`events`].
+//!   [`proxies`] adapts them to readers that ignore the health.
 //! - [`routes`] decides what a request may do. [`reads`] combines the store with the answers of engines, which
 //!   [`http`] and [`peers`] connect to.
 
@@ -14,6 +15,7 @@ mod listeners;
 mod paths;
 pub mod peers;
 mod process;
+mod proxies;
 mod query;
 mod reads;
 mod render;

@@ -23,8 +23,8 @@ use crate::peers;
 use crate::query::Query;
 use crate::render::{self, is_replica, items, text};
 use crate::store::{Replica, Replicas, Store};
-use muster_model::catalog::EngineLocation;
-use muster_model::{AppName, DockerSocket, normal_reference};
+use muster_model::catalog::{EngineLocation, EntryState};
+use muster_model::{AppName, DOCKER_API_LABEL, DockerSocket, normal_reference};
 
 /// What a read-only socket shows of `docker info`. The rest may contain credentials of proxies and mirrors.
 const PUBLIC_INFO: [&str; 11] = [
@@ -40,6 +40,11 @@ const PUBLIC_INFO: [&str; 11] = [
     "CgroupVersion",
     "SystemTime",
 ];
+
+/// How Docker lists a container in its first seconds.
+const JUST_STARTED: [&str; 3] = ["Up Less than a second", "Up 1 second", "Up 2 seconds"];
+/// Maximum time that a list waits for the agent to report a reader. Clients have timeouts of 10 s or more.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The view through one socket.
 #[derive(Debug, Clone)]
@@ -104,6 +109,7 @@ impl Reader {
 
     pub(crate) async fn containers(&self, query: &Query) -> Result<Value, Error> {
         let local = self.local(&query.target("/containers/json")).await?;
+        self.await_new_readers(&local).await;
         let limit =
             query.parameters.get("limit").and_then(|text| text.parse().ok()).filter(|n| *n > 0);
         let with_stopped =
@@ -137,6 +143,31 @@ impl Reader {
         all.sort_by_key(|container| Reverse(container["Created"].as_u64()));
         all.truncate(limit.unwrap_or(usize::MAX));
         Ok(all.into())
+    }
+
+    /// Waits until the catalog has the readers that the engine has just started. nginx-proxy crashes if its first list
+    /// lacks its own container, and would do so after each restart.
+    async fn await_new_readers(&self, local: &Value) {
+        let is_new = |it: &&Value| {
+            it["Labels"].get(DOCKER_API_LABEL).is_some()
+                && JUST_STARTED.iter().any(|status| text(&it["Status"]).starts_with(status))
+        };
+        let new = Vec::from_iter(items(local).filter(is_new).map(|it| text(&it["Id"])));
+        let has_started = |replica: &Arc<Replica>| {
+            !matches!(replica.entry.state, EntryState::Created | EntryState::Exited(_))
+        };
+        let is_listed = |id: &&str| self.store.replicas().get(*id).is_some_and(has_started);
+        let wait = async {
+            let (_, mut events) = self.store.subscribe();
+            while !new.iter().all(is_listed) {
+                // Missed events do not matter.
+                _ = events.recv().await;
+            }
+        };
+        if !new.is_empty() {
+            // An incomplete list is better than none.
+            _ = tokio::time::timeout(CATALOG_TIMEOUT, wait).await;
+        }
     }
 
     /// Finds a container by its name, or else by a prefix of its id.

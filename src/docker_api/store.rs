@@ -11,8 +11,9 @@ use tokio::sync::broadcast;
 
 use crate::events::{self, Event};
 use crate::paths::Paths;
+use crate::proxies::{self, Gateways};
 use crate::{http, peers, render};
-use muster_model::catalog::{Catalog, Entry};
+use muster_model::catalog::{Catalog, EngineLocation, Entry};
 
 /// Number of events to keep for `since`, and for slow readers.
 const EVENTS_MAX: usize = 1024;
@@ -29,15 +30,22 @@ pub(crate) struct Replica {
     /// What the sockets of other projects show instead, if members control it.
     public: Option<Arc<Self>>,
     has_details: bool,
+    gateways: Gateways,
 }
 
 impl Replica {
-    fn new(entry: &Entry, json: Value, has_details: bool) -> Self {
+    fn new(entry: &Entry, json: Value, has_details: bool, gateways: Gateways) -> Self {
         let public = entry.public_labels.as_ref().map(|labels| {
             let json = render::with_labels(&json, labels);
-            Arc::new(Self { entry: entry.clone(), json, public: None, has_details })
+            Arc::new(Self {
+                entry: entry.clone(),
+                json,
+                public: None,
+                has_details,
+                gateways: Gateways::new(),
+            })
         });
-        Self { entry: entry.clone(), json, public, has_details }
+        Self { entry: entry.clone(), json, public, has_details, gateways }
     }
 
     /// Returns it as the sockets of other projects show it.
@@ -108,11 +116,17 @@ impl Store {
     /// Returns the replicas whose details the caller has to fetch.
     fn claim_missing(&self, catalog: &Catalog) -> Vec<(String, Entry)> {
         let mut state = self.lock();
-        let is_missing = |id| {
+        let is_missing = |id, entry: &Entry| {
+            // A container gets its gateways when it starts.
+            let has_started = |old: &Entry| {
+                entry.engine == EngineLocation::Local
+                    && render::is_running(entry)
+                    && (!render::is_running(old) || old.started != entry.started)
+            };
             !state.details.contains_key(id)
-                && state.replicas.get(id).is_none_or(|it| !it.has_details)
+                && state.replicas.get(id).is_none_or(|it| !it.has_details || has_started(&it.entry))
         };
-        let missing = catalog.replicas.iter().filter(|(id, _)| is_missing(*id));
+        let missing = catalog.replicas.iter().filter(|(id, entry)| is_missing(*id, entry));
         let missing: Vec<_> = missing.map(|(id, entry)| (id.clone(), entry.clone())).collect();
         state.details.extend(missing.iter().map(|(id, _)| (id.clone(), None)));
         missing
@@ -131,20 +145,26 @@ impl Store {
     fn apply(&self, catalog: &Catalog) {
         let (state, now) = (&mut *self.lock(), Timestamp::now());
         let (mut previous, mut changes) = (std::mem::take(&mut state.replicas), Vec::new());
+        let reader_networks = proxies::reader_networks(catalog);
         for (id, entry) in &catalog.replicas {
             let (old, fetched) =
                 (previous.remove(id), state.details.get(id).and_then(Option::as_ref));
+            let details =
+                fetched.or(old.as_ref().filter(|old| old.has_details).map(|old| &old.json));
+            let entry = &*proxies::shown(entry, details, &reader_networks);
             let unchanged = old.clone().filter(|old| old.entry == *entry && fetched.is_none());
             let new = unchanged.unwrap_or_else(|| {
-                let details =
-                    fetched.or(old.as_ref().filter(|old| old.has_details).map(|old| &old.json));
-                let json = render::inspect(id, entry, details);
+                let local = fetched.filter(|_| entry.engine == EngineLocation::Local);
+                let known = || Some(old.as_ref()?.gateways.clone());
+                let gateways = local.map(proxies::gateways).or_else(known).unwrap_or_default();
+                let mut json = render::inspect(id, entry, details);
+                proxies::add_gateways(&mut json, &gateways);
                 let actions = events::actions(
                     old.as_ref().map(|old| &old.entry),
                     Some(entry),
                     fetched.is_some(),
                 );
-                let replica = Replica::new(entry, json, details.is_some());
+                let replica = Replica::new(entry, json, details.is_some(), gateways);
                 changes.extend(replica.events(&actions, now));
                 Arc::new(replica)
             });

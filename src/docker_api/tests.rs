@@ -1,6 +1,8 @@
 //! What each socket shows and refuses. There is no engine, so a request that reaches it fails with 502.
 //! `tests/cluster/apps/docker_api.rs` has real engines and clients.
 
+mod proxies;
+
 use std::sync::Arc;
 
 use http_body_util::BodyExt;

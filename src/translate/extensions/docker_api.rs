@@ -12,8 +12,9 @@ use muster_model::{ContainerSpec, DockerSocket, Mount, MountSource, clean_path, 
 pub const KEY: &str = "x-docker-api";
 
 /// Images that discover or monitor containers, by the last part of their name.
-const READERS: [&str; 15] = [
-    "beszel-agent",
+const READERS: [&str; 18] = [
+    "acme-companion",
+    "autokuma",
     "caddy-docker-proxy",
     "docker-gen",
     "docker-socket-proxy",
@@ -23,9 +24,11 @@ const READERS: [&str; 15] = [
     "glance",
     "homarr",
     "homepage",
+    "letsencrypt-nginx-proxy-companion",
     "nginx-proxy",
     "prometheus",
     "socket-proxy",
+    "tinyauth",
     "traefik",
     "uptime-kuma",
 ];
@@ -68,7 +71,8 @@ pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Optio
         return None;
     }
     let program = split_reference(&container.image).0.rsplit('/').next().unwrap_or_default();
-    let mode = chosen.unwrap_or(if n_sockets > 0 && READERS.contains(&program) {
+    let is_per_host = is_per_host(program, container);
+    let mode = chosen.unwrap_or(if n_sockets > 0 && READERS.contains(&program) && !is_per_host {
         Mode::Cluster
     } else {
         Mode::Host
@@ -106,13 +110,26 @@ pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Optio
             "use `cluster` to show all hosts",
         ),
     };
-    let verdict = if chosen.is_none() && socket.is_none() && n_sockets > 0 {
+    let verdict = if chosen.is_none() && socket.is_none() && n_sockets > 0 && !is_per_host {
         Verdict::Approximated
     } else {
         Verdict::Done
     };
     scope.note("volumes", verdict, format!("the Docker socket {reason}"), remedy);
     socket
+}
+
+/// Returns true for a program that collects the containers of other hosts through agents of its own, and would list each
+/// one several times.
+fn is_per_host(program: &str, container: &ContainerSpec) -> bool {
+    let has_agents = |word: &String| word == "agent" || word.starts_with("--remote-");
+    let has_variable = ["DOZZLE_REMOTE_AGENT", "DOZZLE_REMOTE_HOST"]
+        .iter()
+        .any(|name| container.environment.get(*name).is_some_and(|value| !value.is_empty()));
+    match program {
+        "dozzle" => has_variable || container.command.iter().flatten().any(has_agents),
+        _ => program.starts_with("beszel-agent"),
+    }
 }
 
 fn contains_socket(mount: &Mount) -> bool {

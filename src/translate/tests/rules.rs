@@ -742,6 +742,11 @@ fn docker_socket_depends_on_the_key_and_the_image() {
     for (mut service, label, n_mounts) in [
         (json!({"image": "ghcr.io/gethomepage/homepage:v1"}), Some("cluster"), 1),
         (json!({"image": "portainer/portainer-ce"}), None, 1),
+        (json!({"image": "nginxproxy/acme-companion"}), Some("cluster"), 1),
+        (json!({"image": "ghcr.io/steveiliop56/tinyauth:v4"}), Some("cluster"), 1),
+        (json!({"image": "henrygd/beszel-agent"}), None, 1),
+        (json!({"image": "amir20/dozzle"}), Some("cluster"), 1),
+        (json!({"image": "amir20/dozzle", "command": ["agent"]}), None, 1),
         (json!({"image": "traefik", "x-docker-api": "host"}), None, 1),
         (json!({"x-docker-api": "read-only"}), Some("read-only:/var/run/docker.sock"), 0),
     ] {

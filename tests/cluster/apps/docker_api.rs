@@ -128,6 +128,12 @@ fn check_clients(cluster: &Cluster) {
             .success()
             .starts_with("20")
     );
+    let gateway =
+        "inspect -f '{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}' proxy-traefik-1";
+    let real = cluster.shell("h1", Path::new("/"), &format!("docker {gateway}")).success();
+    wait_for("nginx-proxy would find its gateway", SHORT_TIMEOUT, || {
+        !real.is_empty() && docker("cluster", gateway).success() == real
+    });
     docker("read-only", "kill other").assert_exit(1, "x-docker-api: read-only");
     let secrets = |socket| {
         docker(socket, "inspect apps-web-1 other | grep -o 'SECRET=[a-z]*' | xargs").success()
