@@ -180,8 +180,8 @@ behave: setup build ## Compare what services see and reach with Docker Compose: 
 		$(addprefix --target ,$(filter-out load,$(TARGET))) --seed $(SEED) $(if $(FIRST),--first $(FIRST)) \
 		$(if $(AGAIN),--again) $(FILES)
 
-proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy: SEEDS=200 SEED=1
-	@MUSTER_PROXIES_SEEDS=$(SEEDS) MUSTER_PROXIES_SEED=$(SEED) $(CARGO) test --workspace --locked --test proxies
+proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy, and test quiet streams: SEEDS=200 SEED=1
+	@MUSTER_PROXIES_QUIET=100 MUSTER_PROXIES_SEEDS=$(SEEDS) MUSTER_PROXIES_SEED=$(SEED) $(CARGO) test --workspace --locked --test proxies
 
 api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
 	@tests/schemathesis/run.sh --seed $(SEED)

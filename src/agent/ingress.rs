@@ -6,6 +6,7 @@ mod middlewares;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ use self::process::Process;
 pub(super) use self::process::{socket, web_port};
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::SiteView;
-use muster_ingress::control::{ControlCommand, frame};
+use muster_ingress::control::{ClusterHost, ControlCommand, frame};
 use muster_ingress::report::{Report, SiteReport};
 use muster_logic::core::Event;
 use muster_logic::ingress::middlewares::older_hosts;
@@ -47,6 +48,8 @@ pub(super) struct DesiredConfig {
     version: u64,
     /// Routes with their replicas. Until they are known, the process of a former agent goes on unchanged.
     sites: Option<Sites>,
+    /// The hosts of the cluster, as clients.
+    hosts: Vec<ClusterHost>,
     /// A port for HTTP or HTTPS that an app publishes. Its own proxy serves all sites.
     occupied_port: Option<u16>,
     /// Certificates with their keys.
@@ -106,23 +109,37 @@ impl Ingress {
         Self { desired, applied, wakeups, folder, last_traffic: Arc::default() }
     }
 
-    /// Serves the routes of this network configuration from now on.
+    /// Serves the routes of this network configuration from now on. `own` are the addresses of this host.
     ///
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(super) async fn set_routes(&self, intent: &NetworkIntent) -> Result<(), String> {
+    pub(super) async fn set_routes(
+        &self,
+        intent: &NetworkIntent,
+        own: BTreeSet<IpAddr>,
+    ) -> Result<(), String> {
         let is_web =
             |port: &&Published| port.protocol == Protocol::Tcp && WEB_PORTS.contains(&port.port);
         let taken = intent.published.iter().find(is_web).map(|port| port.port);
         let sites = intent.served_sites();
+        let others = intent.routes.iter().map(|(subnet, hop)| ClusterHost {
+            subnet: *subnet,
+            addresses: source_addresses(Some(hop.address), hop.own_addresses.as_ref()),
+        });
+        let own = ClusterHost { subnet: intent.subnet, addresses: own };
+        let hosts = Vec::from_iter([own].into_iter().chain(others));
         let is_same = |wanted: &DesiredConfig| {
-            (wanted.sites.as_ref(), wanted.occupied_port) == (Some(&sites), taken)
+            (wanted.sites.as_ref(), wanted.occupied_port, &wanted.hosts)
+                == (Some(&sites), taken, &hosts)
         };
         if is_same(&self.desired.borrow()) {
             return Ok(());
         }
-        self.update(|wanted| (wanted.sites, wanted.occupied_port) = (Some(sites), taken)).await
+        self.update(|wanted| {
+            (wanted.sites, wanted.occupied_port, wanted.hosts) = (Some(sites), taken, hosts)
+        })
+        .await
     }
 
     /// Uses these certificates from now on, and no others.
@@ -212,6 +229,16 @@ impl Ingress {
             std::future::pending::<()>().await;
         }
     }
+}
+
+/// Returns the addresses from which a host connects. The IPv4 address of its agent may be a router's, which other
+/// machines share, so it only counts if the host reports no others.
+pub(super) fn source_addresses(
+    agent: Option<SocketAddr>,
+    own: Option<&BTreeSet<Ipv4Addr>>,
+) -> BTreeSet<IpAddr> {
+    let agent = agent.map(|at| at.ip().to_canonical()).filter(|at| at.is_ipv6() || own.is_none());
+    own.into_iter().flatten().copied().map(IpAddr::V4).chain(agent).collect()
 }
 
 /// Adds to each site why the ingress does not serve it as configured.

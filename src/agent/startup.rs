@@ -304,8 +304,16 @@ async fn report_applied(
         let now = applied.borrow_and_update().clone();
         if let Some(Applied { intent, own_addresses, yields_dns_port: _ }) = now {
             firewall.send_replace(true);
+            let agent = core.query(|core| {
+                let view = core.view();
+                view.hosts.get(view.me).map(|host| host.facts.address)
+            });
+            let own = crate::ingress::source_addresses(
+                agent.await.ok().flatten(),
+                own_addresses.as_ref(),
+            );
             // A container that stops must have disappeared from here, too.
-            if let Err(reason) = ingress.set_routes(&intent).await {
+            if let Err(reason) = ingress.set_routes(&intent, own).await {
                 tracing::warn!(reason, "sites are not up to date");
             }
             core.event(Event::InPlace(Box::new(intent))).await;

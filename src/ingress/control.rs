@@ -1,11 +1,14 @@
 //! How an agent controls the ingress: orders over a Unix socket, each with an answer.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use ipnet::Ipv4Net;
 use muster_model::{Challenge, KeyPair, Sites};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +40,17 @@ pub enum ControlCommand {
     Report,
     /// Return when a request waits for a replica to start.
     Await,
+    /// Recognize these hosts among the clients of new connections.
+    Hosts(Vec<ClusterHost>),
+}
+
+/// The addresses from which a host and its containers connect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterHost {
+    /// Its subnet of the pool.
+    pub subnet: Ipv4Net,
+    /// Its own addresses, which also hide its containers from other hosts.
+    pub addresses: BTreeSet<IpAddr>,
 }
 
 /// An answer of the ingress.

@@ -12,13 +12,12 @@ use hyper::header::{HOST, UPGRADE};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
-use muster_model::Upstream;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::middleware::headers::cookie;
 use crate::pages::accepts_html;
-use crate::pool::{ActiveRequest, Purpose, Sender};
+use crate::pool::{ActiveRequest, Protocol, Purpose, Sender};
 use crate::queue::Ticket;
 use crate::request_body::{RequestBody, TooLarge};
 use crate::routing::table::Site;
@@ -76,9 +75,9 @@ pub(crate) async fn forward(
     let upstream = protocol(site, &parts);
     let sticky_cookie = site.route.filters.sticky.as_deref();
     let chosen = sticky_cookie.and_then(|name| cookie(&parts.headers, name)?.parse::<u32>().ok());
-    match upstream {
-        Upstream::H2c => for_http2(&mut parts),
-        Upstream::Http | Upstream::Https => parts.version = Version::HTTP_11,
+    match upstream.is_http2 {
+        true => for_http2(&mut parts, upstream.has_tls),
+        false => parts.version = Version::HTTP_11,
     }
     let spare = (purpose == Purpose::Idempotent).then(|| parts.clone());
     let mut request = Request::from_parts(parts, body);
@@ -151,22 +150,24 @@ pub(crate) async fn forward(
 }
 
 /// HTTP/2 has the host name in the address instead of a header.
-fn for_http2(parts: &mut Parts) {
+fn for_http2(parts: &mut Parts, has_tls: bool) {
     let host = parts.headers.remove(HOST);
     let authority = host.and_then(|host| Authority::from_maybe_shared(host).ok());
     let mut address = std::mem::take(&mut parts.uri).into_parts();
-    address.scheme = Some(Scheme::HTTP);
+    address.scheme = Some(if has_tls { Scheme::HTTPS } else { Scheme::HTTP });
     address.authority = authority;
     parts.uri = Uri::from_parts(address).unwrap_or_default();
     parts.version = Version::HTTP_2;
 }
 
-/// Returns the protocol for a request. gRPC only exists over HTTP/2.
-fn protocol(site: &Site, parts: &Parts) -> Upstream {
+/// Returns the protocol for a request. gRPC only exists over HTTP/2, unlike gRPC-Web, and upgrades only over HTTP/1.1.
+fn protocol(site: &Site, parts: &Parts) -> Protocol {
     let kind = parts.headers.get("content-type").map(|kind| kind.as_bytes());
-    let is_grpc = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
-    let is_plain = site.route.upstream == Upstream::Http;
-    if is_grpc && is_plain { Upstream::H2c } else { site.route.upstream }
+    let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
+    let is_grpc = matches!(rest, Some([] | [b'+' | b';', ..]));
+    let usual = Protocol::from(site.route.upstream);
+    let is_http2 = (usual.is_http2 || is_grpc) && !parts.headers.contains_key(UPGRADE);
+    Protocol { is_http2, ..usual }
 }
 
 /// What happened to a request without a response: the status that the client gets, or nothing if the connection broke;

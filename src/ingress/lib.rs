@@ -10,6 +10,7 @@
 //! - A request passes through [`serve`]. [`routing::target`] normalizes its host and [`routing::path`],
 //!   [`routing::table`] finds its site by [`routing::pattern`] or [`routing::matcher`], and [`routing::ambiguity`]
 //!   rejects it if a backend could read it as one for another site.
+//! - [`middleware::client`] determines who the visitor behind a proxy is.
 //! - [`middleware::filter`] applies what the site demands, [`middleware::rewrite`] changes the path, and [`forward`]
 //!   gets the response of a replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and
 //!   [`middleware::compress`] compresses responses.

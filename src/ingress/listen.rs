@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::HeaderMap;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,8 +19,8 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::local_tasks::LocalExecutor;
+use crate::middleware::client::Client;
 use crate::middleware::filter::admit_address;
-use crate::middleware::headers::Client;
 use crate::routing::table::Site;
 use crate::serve::serve;
 use crate::tls::passthrough::ReplayStream;
@@ -100,9 +101,15 @@ async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> 
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&stream, true)?;
     sockopt::set_tcp_keepidle(&stream, KEEP_ALIVE_INTERVAL)?;
-    let client = Rc::new(Client::new(from, is_secure));
+    let client = Rc::new(Client::new(from, is_secure, Arc::clone(&worker.shared.hosts.borrow())));
     if !is_secure {
-        return serve_http1(worker, client, stream).await;
+        // gRPC clients without TLS start with HTTP/2's preface (RFC 9113, section 3.3).
+        let mut start = [0; 4];
+        timeout(HEADER_TIMEOUT, stream.peek(&mut start)).await??;
+        return match &start {
+            b"PRI " => serve_http2(worker, client, stream).await,
+            _ => serve_http1(worker, client, stream).await,
+        };
     }
     if !worker.table().has_passthrough {
         return serve_tls(worker, client, stream).await;
@@ -111,7 +118,7 @@ async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> 
     let (name, stream) =
         timeout(HANDSHAKE_TIMEOUT, ReplayStream::read_server_name(stream)).await??;
     match name.and_then(|name| worker.table().passthrough(&name)) {
-        Some(site) => serve_passthrough(&worker, &site, addresses, stream).await,
+        Some(site) => serve_passthrough(&worker, &site, &client, addresses, stream).await,
         None => serve_tls(worker, client, stream).await,
     }
 }
@@ -191,15 +198,15 @@ where
 async fn serve_passthrough<T>(
     worker: &Worker,
     site: &Site,
+    client: &Client,
     addresses: (SocketAddr, SocketAddr),
     stream: T,
 ) -> io::Result<()>
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
-    let client = addresses.0.ip().to_canonical();
     if site.layers.iter().any(|layer| layer.filters.reads_requests())
-        || admit_address(site, client, client).is_err()
+        || admit_address(site, client, &HeaderMap::new()).is_err()
     {
         return Err(io::Error::other("the site is closed"));
     }

@@ -1,5 +1,7 @@
 //! Connections of a worker to replicas. Those that are idle are used again.
 
+mod http2;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,16 +10,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use muster_model::Upstream;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, OnceCell};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use self::http2::{Http2Sender, SharedConnections, StreamSlot};
 use crate::local_tasks::LocalExecutor;
 use crate::queue::Ticket;
 use crate::request_body::RequestBody;
@@ -35,6 +38,8 @@ const NO_RETRY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_DELAY: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PROBES: u32 = 5;
+/// Time after which an HTTP/2 connection to a silent host ends. Unlike the probes, it also covers data in flight.
+const HTTP2_SILENCE_MAX_MS: u32 = 30_000;
 /// The same for WebSockets, which cannot be repeated.
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -44,7 +49,18 @@ const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const BATCH_DIVISOR: usize = 3;
 const BATCH_MAX: usize = 16;
 
-type Http2Sender = http2::SendRequest<RequestBody>;
+/// How to talk to a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Protocol {
+    pub(crate) is_http2: bool,
+    pub(crate) has_tls: bool,
+}
+
+impl From<Upstream> for Protocol {
+    fn from(upstream: Upstream) -> Self {
+        Self { is_http2: upstream == Upstream::H2c, has_tls: upstream == Upstream::Https }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -54,14 +70,15 @@ pub(crate) struct Pool {
     /// The replica that got the last request over HTTP/2.
     last_http2: Cell<Option<SocketAddr>>,
     tls: Arc<rustls::ClientConfig>,
+    /// The same settings, which ask for HTTP/2.
+    http2_tls: Arc<rustls::ClientConfig>,
 }
 
 /// The connections to one replica.
 #[derive(Debug, Default)]
 struct Replica {
     idle: RefCell<Vec<(Instant, http1::SendRequest<RequestBody>)>>,
-    /// The multiplexed HTTP/2 connection. Concurrent requests wait for a single connection attempt.
-    shared: RefCell<Rc<OnceCell<Result<Http2Sender, io::ErrorKind>>>>,
+    shared: SharedConnections,
     /// Number of requests in progress.
     in_flight: Cell<usize>,
     avoid_until: Cell<Option<Instant>>,
@@ -70,24 +87,6 @@ struct Replica {
 }
 
 impl Replica {
-    async fn connect_http2(&self, address: SocketAddr) -> io::Result<Http2Sender> {
-        let must_reconnect = self
-            .shared
-            .borrow()
-            .get()
-            .is_some_and(|last| last.as_ref().map_or(true, Http2Sender::is_closed));
-        if must_reconnect {
-            self.shared.take();
-        }
-        let attempt = Rc::clone(&self.shared.borrow());
-        let open = async || {
-            let opened = Box::pin(open_http2(address)).await;
-            self.record_attempt(&opened);
-            opened.map_err(|error| error.kind())
-        };
-        Ok(attempt.get_or_init(open).await.clone()?)
-    }
-
     fn record_attempt<T>(&self, result: &io::Result<T>) {
         self.avoid_until.set(result.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
     }
@@ -115,12 +114,12 @@ pub(crate) enum Sender {
 
 /// A request in progress at a replica.
 #[derive(Debug)]
-pub(crate) struct ActiveRequest(Rc<Replica>, Option<Ticket>);
+pub(crate) struct ActiveRequest(Rc<Replica>, Option<Ticket>, Option<StreamSlot>);
 
 impl ActiveRequest {
     fn new(replica: &Rc<Replica>) -> Self {
         replica.in_flight.set(replica.in_flight.get() + 1);
-        Self(Rc::clone(replica), None)
+        Self(Rc::clone(replica), None, None)
     }
 
     /// Keeps the place in the queue of the service until the response is complete.
@@ -143,7 +142,10 @@ impl Drop for ActiveRequest {
 impl Pool {
     /// Creates a pool that uses these settings for replicas with TLS.
     pub(crate) fn new(tls: Arc<rustls::ClientConfig>) -> Self {
+        let mut http2_tls = rustls::ClientConfig::clone(&tls);
+        http2_tls.alpn_protocols = vec![b"h2".to_vec()];
         Self {
+            http2_tls: Arc::new(http2_tls),
             replicas: RefCell::default(),
             round_robin: Cell::new(0),
             last_http2: Cell::new(None),
@@ -181,14 +183,20 @@ impl Pool {
     pub(crate) async fn connect(
         &self,
         address: SocketAddr,
-        upstream: Upstream,
+        protocol: Protocol,
         purpose: Purpose,
     ) -> io::Result<(Sender, ActiveRequest)> {
         let replica = self.replica(address);
-        let busy = ActiveRequest::new(&replica);
-        if upstream == Upstream::H2c {
+        let mut busy = ActiveRequest::new(&replica);
+        if protocol.is_http2 {
             self.last_http2.set(Some(address));
-            return Ok((Sender::Http2(replica.connect_http2(address).await?), busy));
+            let open = async || {
+                let opened = Box::pin(self.open_http2(address, protocol)).await;
+                replica.record_attempt(&opened);
+                opened
+            };
+            let sender = busy.2.insert(replica.shared.reserve()).sender(open).await?;
+            return Ok((Sender::Http2(sender), busy));
         }
         if purpose != Purpose::Upgrade {
             let max = if purpose == Purpose::NonIdempotent {
@@ -204,7 +212,7 @@ impl Pool {
             }
         }
         // Boxed to keep the TLS handshake state out of the per-request future.
-        let opened = Box::pin(self.open_http1(address, upstream, purpose)).await;
+        let opened = Box::pin(self.open_http1(address, protocol, purpose)).await;
         replica.record_attempt(&opened);
         opened.map(|sender| (sender, busy))
     }
@@ -212,16 +220,27 @@ impl Pool {
     async fn open_http1(
         &self,
         address: SocketAddr,
-        upstream: Upstream,
+        protocol: Protocol,
         purpose: Purpose,
     ) -> io::Result<Sender> {
         let stream = open_tcp(address, purpose).await?;
-        if upstream != Upstream::Https {
+        if !protocol.has_tls {
             return handshake_http1(stream).await;
         }
         let tls = TlsConnector::from(Arc::clone(&self.tls));
         handshake_http1(timeout(CONNECT_TIMEOUT, tls.connect(address.ip().into(), stream)).await??)
             .await
+    }
+
+    async fn open_http2(&self, address: SocketAddr, protocol: Protocol) -> io::Result<Http2Sender> {
+        let stream = open_tcp(address, Purpose::NonIdempotent).await?;
+        sockopt::set_tcp_user_timeout(&stream, HTTP2_SILENCE_MAX_MS)?;
+        if !protocol.has_tls {
+            return http2::handshake(stream).await;
+        }
+        let tls = TlsConnector::from(Arc::clone(&self.http2_tls));
+        let stream = timeout(CONNECT_TIMEOUT, tls.connect(address.ip().into(), stream)).await??;
+        http2::handshake(stream).await
     }
 
     /// Keeps a connection for the next request, as soon as the response was received.
@@ -247,6 +266,7 @@ impl Pool {
         let is_used = |address: &SocketAddr, replica: &mut Rc<Replica>| {
             let mut idle = replica.idle.borrow_mut();
             idle.retain(|(since, sender)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
+            replica.shared.prune();
             if serving.contains(address) {
                 return true;
             }
@@ -272,16 +292,6 @@ async fn open_tcp(address: SocketAddr, purpose: Purpose) -> io::Result<TcpStream
     Ok(stream)
 }
 
-async fn open_http2(address: SocketAddr) -> io::Result<Http2Sender> {
-    let stream = open_tcp(address, Purpose::NonIdempotent).await?;
-    let mut builder = http2::Builder::new(LocalExecutor);
-    builder.timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_DELAY * 3);
-    let (sender, connection) =
-        builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    LocalExecutor.spawn(async move { _ = connection.await });
-    Ok(sender)
-}
-
 async fn handshake_http1<T>(stream: T) -> io::Result<Sender>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -305,8 +315,9 @@ mod tests {
     async fn concurrent_requests_share_one_http2_connection() {
         let pool = Pool::new(crate::insecure_tls::config().unwrap());
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let connect =
-            || pool.connect(socket.local_addr().unwrap(), Upstream::H2c, Purpose::Idempotent);
+        let connect = || {
+            pool.connect(socket.local_addr().unwrap(), Upstream::H2c.into(), Purpose::Idempotent)
+        };
         let all = async { tokio::try_join!(connect(), connect(), connect()) };
         LocalSet::new().run_until(all).await.unwrap();
         socket.accept().unwrap();
@@ -340,7 +351,7 @@ mod tests {
     fn recovered_replica_is_no_longer_avoided() {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         LocalSet::new().block_on(&runtime, async {
-            for upstream in [Upstream::Http, Upstream::H2c] {
+            for upstream in [Upstream::Http, Upstream::H2c].map(Protocol::from) {
                 let pool = Pool::new(crate::insecure_tls::config().unwrap());
                 let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
                 let address = socket.local_addr().unwrap();

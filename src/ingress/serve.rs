@@ -10,16 +10,18 @@ use hyper::http::request::Parts;
 use hyper::upgrade::{OnUpgrade, on};
 use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
+use muster_model::Guard;
 
 use crate::access::Entry;
 use crate::body::ResponseBody;
 use crate::counters::GaugeGuard;
 use crate::forward::{Failure, UpstreamResponse, forward};
 use crate::local_tasks::LocalExecutor;
+use crate::middleware::client::{Client, claims_https};
 use crate::middleware::compress::AcceptedEncodings;
 use crate::middleware::filter::{self, Rejection};
 use crate::middleware::headers::{
-    Client, apply_changes, join_repeated, request_upgrade, strip_hop_by_hop, strip_path_overrides,
+    apply_changes, join_repeated, request_upgrade, strip_hop_by_hop, strip_path_overrides,
 };
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::ActiveRequest;
@@ -55,17 +57,15 @@ pub(crate) async fn serve(
         Err(refusal) => return Ok(*refusal),
     };
     join_repeated(&mut parts.headers);
-    let is_trusted = site.trusts(client.address);
-    let origin = client.origin(&parts.headers, is_trusted);
+    let visitor = client.visitor(&parts.headers, &site.route.filters.trusted);
     let head = (&parts.method, &parts.uri, parts.version, &parts.headers);
-    let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &target.host, head));
+    let mut entry = Box::new(Entry::new(&worker.log, &site, visitor.address, &target.host, head));
     let accepted =
         site.route.filters.compress.then(|| AcceptedEncodings::from_headers(&parts.headers));
     let protocol = strip_hop_by_hop(&mut parts.headers);
-    client.set_forwarded(&mut parts.headers, is_trusted);
     parts.extensions.clear();
     let (mut response, tunnel) =
-        match filter::admit(&worker, &site, &mut parts, (&client, origin)).await {
+        match filter::admit(&worker, &site, &mut parts, (&client, &visitor)).await {
             Err(refusal) => (*refusal, None),
             Ok(user) => {
                 entry.user = user;
@@ -103,34 +103,94 @@ fn route(
     if is_divided && target.is_ambiguous {
         return ambiguous();
     }
-    let lookup = Lookup { host, path: request.uri.path(), request, client };
+    let lookup =
+        Lookup { host, path: request.uri.path(), request, client, is_secure: client.is_secure() };
     if client.is_secure() && table.passthrough(host).is_some() {
         let text = "This site needs a TLS connection for its own name.";
         return Err(plain(StatusCode::MISDIRECTED_REQUEST, text).into());
     }
-    let needs_https =
-        |site: &Site| site.route.filters.guards.iter().any(|guard| guard.middleware.https_only);
-    let site = match table.find(lookup, PathComparison::Exact) {
-        RouteMatch::Site(site) if client.is_secure() || !needs_https(site) => site,
+    let (found, lookup) = find(table, lookup);
+    let site = match found {
+        RouteMatch::Site(site)
+            if lookup.is_secure
+                || https_guards(site).next().is_none()
+                || believes_https(site, lookup) =>
+        {
+            site
+        }
         RouteMatch::Site(_) | RouteMatch::HttpsRequired => {
-            let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-            let to = format!("https://{host}{path}");
-            return Err(redirect(StatusCode::PERMANENT_REDIRECT, &to).into());
+            return Err(redirect(StatusCode::PERMANENT_REDIRECT, &https_url(lookup)).into());
         }
         RouteMatch::NotFound => return Err(error_response(StatusCode::NOT_FOUND).into()),
     };
     if is_ambiguous(table, lookup, &site.route, is_divided) {
         return ambiguous();
     }
+    let lookup = Lookup { is_secure: lookup.is_secure || believes_https(site, lookup), ..lookup };
     if let Some((status, to)) = site.redirects.iter().find_map(|redirect| redirect.apply(lookup)) {
         return Err(redirect(status, &to).into());
     }
     let needs_true_path =
         is_divided || site.layers.iter().any(|layer| layer.filters.forward_auth.is_some());
-    if needs_true_path && !site.trusts(client.address) {
+    if needs_true_path && !client.is_in(&site.route.filters.trusted) {
         strip_path_overrides(&mut request.headers);
     }
     Ok(Arc::clone(site))
+}
+
+/// Finds the route of a request. If a trusted proxy has terminated TLS, a redirect to HTTPS would loop, so the route for
+/// HTTPS applies. Any other route for HTTP comes first: it may have protection just for the proxy's visitors.
+fn find<'t, 'r>(table: &'t Table, lookup: Lookup<'r>) -> (RouteMatch<'t>, Lookup<'r>) {
+    let found = table.find(lookup, PathComparison::Exact);
+    if lookup.is_secure || claims_https(&lookup.request.headers) != Some(true) {
+        return (found, lookup);
+    }
+    let would_loop = match found {
+        RouteMatch::Site(site) => redirects_to_https(site, lookup),
+        RouteMatch::HttpsRequired => true,
+        RouteMatch::NotFound => false,
+    };
+    let secure = Lookup { is_secure: true, ..lookup };
+    match table.find(secure, PathComparison::Exact) {
+        RouteMatch::Site(site)
+            if would_loop
+                && believes_https(site, lookup)
+                && table.passthrough(lookup.host).is_none() =>
+        {
+            (RouteMatch::Site(site), secure)
+        }
+        // The route for HTTP may be open because it only redirects.
+        RouteMatch::Site(_) if would_loop => (RouteMatch::HttpsRequired, lookup),
+        RouteMatch::Site(_) | RouteMatch::HttpsRequired | RouteMatch::NotFound => (found, lookup),
+    }
+}
+
+/// Returns true if a proxy that the site trusts says that its visitor uses HTTPS.
+fn believes_https(site: &Site, lookup: Lookup<'_>) -> bool {
+    let mut defaults = https_guards(site).filter(|guard| guard.is_default);
+    lookup.client.is_in(&site.route.filters.trusted)
+        && claims_https(&lookup.request.headers) == Some(true)
+        && defaults.all(|guard| lookup.client.is_in(&guard.middleware.filters.trusted))
+}
+
+/// Returns the middlewares of a site that redirect to HTTPS.
+fn https_guards(site: &Site) -> impl Iterator<Item = &Guard> {
+    site.route.filters.guards.iter().filter(|guard| guard.middleware.https_only)
+}
+
+/// Returns true if a site answers a request with a redirect to the same URL with HTTPS.
+fn redirects_to_https(site: &Site, lookup: Lookup<'_>) -> bool {
+    let by_pattern = site.redirects.iter().find_map(|redirect| redirect.apply(lookup));
+    let fixed = site.route.filters.redirect.as_ref();
+    https_guards(site).next().is_some()
+        || by_pattern.is_some_and(|(_, to)| to == https_url(lookup))
+        || fixed
+            .is_some_and(|to| filter::redirect_target(to, &lookup.request.uri) == https_url(lookup))
+}
+
+fn https_url(lookup: Lookup<'_>) -> String {
+    let path = lookup.request.uri.path_and_query().map_or("/", |path| path.as_str());
+    format!("https://{}{path}", lookup.host)
 }
 
 fn challenge(worker: &Worker, parts: &Parts, host: &str, is_secure: bool) -> Option<String> {

@@ -118,6 +118,10 @@ impl Ingress {
             ControlCommand::Listen => self.listen(files),
             ControlCommand::HandOver => return (ControlResponse::Done, self.hand_over()),
             ControlCommand::Serve(sites) => self.serve(sites),
+            ControlCommand::Hosts(hosts) => {
+                shared.hosts.send_replace(hosts.into());
+                Vec::new()
+            }
             ControlCommand::Certify(certificates) => shared.certificates.set(&certificates),
             ControlCommand::Answer(challenges) => {
                 shared.set_challenges(&challenges);

@@ -1,6 +1,7 @@
 //! The ingress with real clients and replicas on loopback.
 
 mod protection;
+mod proxies;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

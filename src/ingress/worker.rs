@@ -12,6 +12,7 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 
 use crate::access::Log;
+use crate::control::ClusterHost;
 use crate::counters::CounterRegistry;
 use crate::middleware::password::PasswordCache;
 use crate::pool::Pool;
@@ -23,6 +24,8 @@ use crate::tls::Certificates;
 pub(crate) struct Shared {
     /// The routes.
     pub(crate) table: watch::Sender<Arc<Table>>,
+    /// The hosts of the cluster.
+    pub(crate) hosts: watch::Sender<Arc<[ClusterHost]>>,
     pub(crate) certificates: Arc<Certificates>,
     /// The settings for TLS.
     pub(crate) tls: Arc<ServerConfig>,
@@ -47,6 +50,7 @@ impl Shared {
         let certificates = Arc::<Certificates>::default();
         Ok(Self {
             table: watch::Sender::default(),
+            hosts: watch::Sender::default(),
             tls: certificates.config()?,
             certificates,
             counters: CounterRegistry::default(),

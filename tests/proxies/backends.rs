@@ -27,6 +27,9 @@ pub(crate) struct Backends {
 pub(crate) struct ReceivedRequest<'r> {
     service: &'r str,
     has_password: &'r str,
+    /// The client and the host, according to the proxy.
+    visitor: &'r str,
+    scheme: &'r str,
     path: &'r str,
 }
 
@@ -40,12 +43,19 @@ impl Backends {
                 let path = target(head).split('?').next().unwrap();
                 // Caddy sends `x` for `/apix` without the prefix `/api`.
                 let path = path.strip_prefix('/').unwrap_or(path);
-                respond(
-                    stream,
-                    200,
-                    "",
-                    &format!("{MARKER}{name} {} /{path}", has(head, PASSWORD)),
-                );
+                let header = |name| {
+                    let mut all = head.lines().filter_map(|line| line.split_once(": "));
+                    Some(all.find(|(key, _)| key.eq_ignore_ascii_case(name))?.1)
+                };
+                // Caddy sets no `X-Real-Ip`, but passes on the client's.
+                let real = header("x-forwarded-port").and(header("x-real-ip"));
+                let client = real.or(header("x-forwarded-for")).unwrap();
+                let host = header("x-forwarded-host").unwrap().to_lowercase();
+                let (scheme, has_password) =
+                    (header("x-forwarded-proto").unwrap(), has(head, PASSWORD));
+                let body =
+                    format!("{MARKER}{name} {has_password} {client}@{host} {scheme} /{path}");
+                respond(stream, 200, "", &body);
             });
             (name, address.port())
         };
@@ -60,19 +70,23 @@ impl Backends {
 impl Response {
     /// Returns what the backend received, if one sent this response.
     pub(crate) fn served(&self) -> Option<ReceivedRequest<'_>> {
-        let mut words = self.text.split_once(MARKER)?.1.splitn(3, ' ');
+        let mut words = self.text.split_once(MARKER)?.1.splitn(5, ' ');
         Some(ReceivedRequest {
             service: words.next()?,
             has_password: words.next()?,
+            visitor: words.next()?,
+            scheme: words.next()?,
             path: words.next()?,
         })
     }
 }
 
 impl ReceivedRequest<'_> {
-    /// Returns true if both proxies passed on the same. Caddy forwards paths without normalizing them.
+    /// Returns true if muster, as `other`, passed on the same. Caddy forwards paths without normalizing them.
     pub(crate) fn is_equivalent(&self, other: &Self, request: &Request) -> bool {
-        (self.service, self.has_password) == (other.service, other.has_password)
+        (self.service, self.has_password, self.visitor)
+            == (other.service, other.has_password, other.visitor)
+            && other.scheme == if request.is_secure { "https" } else { "http" }
             && (self.path == other.path || !request.is_plain())
     }
 }

@@ -16,12 +16,27 @@ pub(crate) struct Request {
     /// The client's address on the loopback interface.
     pub(crate) from: Ipv4Addr,
     pub(crate) is_secure: bool,
+    /// How it reaches muster. The other proxy gets it directly.
+    pub(crate) via: Via,
     pub(crate) method: &'static str,
     pub(crate) host: String,
     pub(crate) path: String,
     /// Empty, or starts with `?`.
     pub(crate) query: &'static str,
     pub(crate) headers: Vec<&'static str>,
+}
+
+/// The address of the proxy that muster trusts.
+pub(crate) const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
+
+/// The way from a client to the ingress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Via {
+    Direct,
+    /// Through [`PROXY`], which keeps the scheme.
+    Proxy,
+    /// Through [`PROXY`], which always uses HTTP.
+    Tunnel,
 }
 
 /// A response.
@@ -38,6 +53,7 @@ impl Request {
         Self {
             from: Ipv4Addr::LOCALHOST,
             is_secure: false,
+            via: Via::Direct,
             method: "GET",
             host: host.to_owned(),
             path: "/".to_owned(),
@@ -50,8 +66,31 @@ impl Request {
         self.try_send(to, "").unwrap_or_else(|error| panic!("{self:?} to {to:?}: {error}"))
     }
 
+    /// Returns the request as it arrives at the ingress. As tunnels do, the proxy keeps what the client claims.
+    pub(crate) fn forwarded(&self) -> Self {
+        if self.via == Via::Direct {
+            return self.clone();
+        }
+        let mut headers = self.headers.clone();
+        headers.retain(|line| !line.starts_with("X-Forwarded-Proto"));
+        headers.extend([
+            if self.from.octets()[3] == 1 {
+                "X-Forwarded-For: 127.0.0.1"
+            } else {
+                "X-Forwarded-For: 127.0.0.2"
+            },
+            if self.is_secure { "X-Forwarded-Proto: https" } else { "X-Forwarded-Proto: http" },
+        ]);
+        Self {
+            from: PROXY,
+            is_secure: self.is_secure && self.via == Via::Proxy,
+            headers,
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn try_send(&self, to: Listeners, body: &str) -> io::Result<Response> {
-        let Self { from, is_secure, method, host, path, query, headers } = self;
+        let Self { from, is_secure, via: _, method, host, path, query, headers } = self;
         let headers: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
         let text = format!(
             "{method} {path}{query} HTTP/1.1\r\nHost: {host}\r\n{headers}Content-Length: {}\r\nConnection: \
@@ -66,6 +105,14 @@ impl Request {
         // A name that the ingress has a certificate for.
         let client = rustls::ClientConnection::new(config, "a.test".try_into().unwrap()).unwrap();
         exchange(rustls::StreamOwned::new(client, stream), &text)
+    }
+}
+
+impl Response {
+    /// Returns true if it redirects to the same host with HTTPS, for another reason than the middleware `moved`.
+    pub(crate) fn redirects_to(&self, request: &Request) -> bool {
+        let host = request.host.split(':').next().unwrap().to_lowercase();
+        self.text.contains(&format!("location: https://{host}/")) && !self.text.contains("/new/")
     }
 }
 

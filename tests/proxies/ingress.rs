@@ -1,6 +1,6 @@
 //! muster's side: `muster check`, the translation of `muster up`, and the process of the ingress.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::process::Command;
@@ -12,6 +12,7 @@ use muster::translate::{Context, translate};
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
+use crate::http::PROXY;
 use crate::process::{Process, listen};
 use crate::{Labels, Listeners};
 
@@ -20,7 +21,8 @@ const MUSTER: &str = env!("CARGO_BIN_EXE_muster");
 pub(crate) struct Ingress {
     pub(crate) listeners: Listeners,
     control: Control,
-    folder: TempDir,
+    /// Has the certificate for `a.test` and its key in `site.pem` and `site.key`.
+    pub(crate) folder: TempDir,
     _process: Process,
 }
 
@@ -36,6 +38,8 @@ impl Ingress {
         let certified = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         let pair =
             KeyPair { chain: certified.cert.pem(), key: certified.signing_key.serialize_pem() };
+        std::fs::write(folder.path().join("site.pem"), &pair.chain).unwrap();
+        std::fs::write(folder.path().join("site.key"), &pair.key).unwrap();
         control.ask(&ControlCommand::Certify(vec![pair]), &[]).unwrap();
         Self {
             listeners: Listeners { http, https: Some(https) },
@@ -50,7 +54,13 @@ impl Ingress {
         let services = labels.iter().map(|(name, labels)| {
             ((*name).to_owned(), json!({"image": "busybox:1", "labels": labels}))
         });
-        let file = json!({"name": "app", "services": services.collect::<Map<_, _>>()});
+        self.serve(&services.collect::<Map<_, _>>().into());
+        self.check()
+    }
+
+    /// Serves the routes of these services, as with a default middleware that trusts [`PROXY`].
+    pub(crate) fn serve(&mut self, services: &Value) {
+        let file = json!({"name": "app", "services": services});
         let folder = self.folder.path();
         std::fs::write(folder.join("compose.yaml"), file.to_string().replace('$', "$$")).unwrap();
         let options =
@@ -80,11 +90,13 @@ impl Ingress {
                 }
             }));
         }
+        for site in routes.iter_mut().filter(|site| !site.route.is_closed()) {
+            site.route.filters.trusted.insert(IpAddr::V4(PROXY).into());
+        }
         assert_eq!(
             self.control.ask(&ControlCommand::Serve(Sites { routes }), &[]).unwrap().0,
             ControlResponse::Done
         );
-        self.check()
     }
 
     fn check(&self) -> String {

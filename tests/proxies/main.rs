@@ -1,7 +1,8 @@
 //! Differential test of labels: sends the same requests to muster's ingress and to the real Traefik and Caddy.
 //!
 //! Labels and requests come from a seed. What the proxy refuses, muster must not serve. What it serves, muster serves
-//! in the same way, unless `muster check` has said why not. `make proxies SEEDS=500 SEED=1` runs more seeds.
+//! in the same way, unless `muster check` has said why not. Half of the requests reach muster through a trusted proxy,
+//! which must make no difference. `make proxies SEEDS=500 SEED=1` runs more seeds.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -14,6 +15,7 @@ mod process;
 mod requests;
 #[path = "../support/skip.rs"]
 mod skip;
+mod streams;
 mod traefik;
 mod traefik_labels;
 
@@ -23,7 +25,7 @@ use std::net::SocketAddr;
 use muster::logic::Rng;
 
 use backends::Backends;
-use http::{Request, Response};
+use http::{Request, Response, Via};
 use ingress::Ingress;
 
 const SEEDS_DEFAULT: u64 = 20;
@@ -106,14 +108,21 @@ fn compare<P: Peer>(name: &str, mut peer: P) {
     let first = setting("MUSTER_PROXIES_SEED", 1);
     let mut counts: BTreeMap<Outcome, usize> = BTreeMap::new();
     for seed in first..first + setting("MUSTER_PROXIES_SEEDS", SEEDS_DEFAULT) {
-        let mut rng = Rng::new(seed);
+        let (mut rng, mut ways) = (Rng::new(seed), Rng::new(!seed));
         let labels = P::generate(&mut rng, &backends);
         let listeners = peer.apply(&labels);
         let notes = ingress.apply(&labels);
         for _ in 0..REQUESTS_PER_SEED {
-            let request = requests::generate(&mut rng, listeners.https.is_some());
-            let (theirs, ours) = (request.send(listeners), request.send(ingress.listeners));
-            let outcome = classify(&request, &theirs, &ours, &notes);
+            let mut request = requests::generate(&mut rng, listeners.https.is_some());
+            request.add_proxy(&mut ways);
+            let (theirs, ours) =
+                (request.send(listeners), request.forwarded().send(ingress.listeners));
+            let mut outcome = classify(&request, &theirs, &ours, &notes);
+            if request.via == Via::Tunnel && request.is_secure && !ours.redirects_to(&request) {
+                // A route for HTTP comes first, unless it only redirects to HTTPS.
+                let plain = Request { is_secure: false, ..request.clone() }.send(listeners);
+                outcome = outcome.min(classify(&request, &plain, &ours, &notes));
+            }
             assert!(
                 !matches!(outcome, Outcome::Exposed | Outcome::Unexplained),
                 "seed {seed}: {outcome:?}\n{request:?}\n{name}: {theirs:?}\nmuster: {ours:?}\n{labels:#?}\n{notes}"

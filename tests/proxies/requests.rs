@@ -6,7 +6,7 @@ use muster::logic::Rng;
 
 use crate::Choose;
 use crate::backends::{PASSWORD, TOKEN};
-use crate::http::Request;
+use crate::http::{Request, Via};
 
 const HOSTS: [&str; 10] = [
     "a.test",
@@ -62,6 +62,7 @@ pub(crate) fn generate(rng: &mut Rng, has_https: bool) -> Request {
     Request {
         from: Ipv4Addr::new(127, 0, 0, rng.pick(&[1, 2])),
         is_secure,
+        via: Via::Direct,
         method: rng.pick(&["GET", "GET", "POST"]),
         host: format!("{}{port}", rng.pick(&HOSTS)),
         path: if rng.one_in(3) { rng.pick(&SPELLINGS)(path) } else { path.to_owned() },
@@ -80,9 +81,17 @@ pub(crate) fn generate(rng: &mut Rng, has_https: bool) -> Request {
 }
 
 impl Request {
+    /// Chooses its way to muster, and what its client claims about itself.
+    pub(crate) fn add_proxy(&mut self, rng: &mut Rng) {
+        self.via = rng.pick(&[Via::Direct, Via::Direct, Via::Proxy, Via::Tunnel]);
+        let claims =
+            ["X-Forwarded-For: 127.0.0.2", "X-Real-Ip: 127.0.0.2", "X-Forwarded-Proto: https"];
+        self.headers.extend(claims.into_iter().filter(|_| rng.one_in(6)));
+    }
+
     /// Returns true if backends disagree on what the path means.
     pub(crate) fn is_ambiguous(&self) -> bool {
-        self.path.contains("%2F") || self.path.ends_with('.')
+        self.path.contains("%2F") || self.path.ends_with('.') || self.path.ends_with("%20")
     }
 
     /// Returns true if normalization leaves the path as it is.

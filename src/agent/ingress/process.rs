@@ -76,6 +76,9 @@ impl Process {
         if self.control.is_none() {
             self.connect()?;
         }
+        if wanted.hosts != self.last_sent.hosts {
+            self.request(&ControlCommand::Hosts(wanted.hosts.clone()), &[])?;
+        }
         let updates = [
             (wanted.certificates != self.last_sent.certificates)
                 .then(|| ControlCommand::Certify(wanted.certificates.clone())),

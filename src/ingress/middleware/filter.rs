@@ -1,7 +1,7 @@
 //! Applies a site's filters before a request is forwarded: allowed networks, rate limits, redirects, passwords,
 //! forward authentication, and changes to paths and headers.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use muster_model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
 use tokio::time::timeout;
 
-use super::headers::{Client, strip_hop_by_hop, strip_path_overrides};
+use super::client::{Client, Visitor, X_FORWARDED_HOST};
+use super::headers::{strip_hop_by_hop, strip_path_overrides};
 use super::rewrite::rewrite;
 use super::{headers, password};
 use crate::body::ResponseBody;
@@ -32,11 +33,20 @@ use crate::worker::Worker;
 const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of times that a request is passed to a machine outside a cluster.
 const HOPS_MAX: usize = 3;
+/// Addresses by which `allow: lan` is recognized, since routes only store its networks.
+const LAN_SAMPLES: [IpAddr; 5] = [
+    IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1)),
+    IpAddr::V4(Ipv4Addr::new(192, 168, 255, 1)),
+    IpAddr::V4(Ipv4Addr::new(169, 254, 0, 1)),
+    IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1)),
+    IpAddr::V6(Ipv6Addr::LOCALHOST),
+];
 
 /// The response to a request that is rejected.
 pub(crate) type Rejection = Box<Response<ResponseBody>>;
 
-/// Applies the site's filters to a request. Returns the user if the site requires a password.
+/// Applies the site's filters to a request, and sets the headers that describe the visitor. Returns the user if the site
+/// requires a password.
 ///
 /// # Errors
 ///
@@ -45,22 +55,26 @@ pub(crate) async fn admit(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
     request: &mut Parts,
-    (client, origin): (&Client, IpAddr),
+    (client, visitor): (&Client, &Visitor),
 ) -> Result<Option<String>, Rejection> {
-    let mut user = None;
+    let (mut user, has_filters) = (None, site.route.filters != Filters::default());
+    let default = site.layers.iter().find(|layer| layer.is_default);
+    let for_default = default.map(|layer| client.visitor(&request.headers, &layer.filters.trusted));
+    if has_filters {
+        admit_address(site, client, &request.headers)?;
+    }
+    client.set_forwarded(&mut request.headers, visitor);
     if site.route.server.is_some() {
         count_hop(&mut request.headers)?;
     }
-    if site.route.filters == Filters::default() {
+    if !has_filters {
         return Ok(user);
     }
-    admit_address(site, client.address, origin)?;
     for layer in &site.layers {
-        if site.trusts(client.address) && layer.distrusts(client.address) {
+        if let Some(other) = for_default.as_ref().filter(|it| layer.is_default && *it != visitor) {
             // Otherwise, a site could let clients tell the default login server any address or URL.
             let mut direct = request.clone();
-            strip_path_overrides(&mut direct.headers);
-            client.set_forwarded(&mut direct.headers, false);
+            client.set_forwarded(&mut direct.headers, other);
             Box::pin(authenticate(worker, layer, &mut direct)).await?;
         }
         // Boxed to keep the per-request future small.
@@ -89,13 +103,31 @@ fn count_hop(headers: &mut HeaderMap) -> Result<(), Rejection> {
 }
 
 /// Applies allowed networks and rate limits. They come first, so that they also slow down guesses of passwords.
-/// `origin` differs from `peer` behind a trusted proxy.
-pub(crate) fn admit_address(site: &Site, peer: IpAddr, origin: IpAddr) -> Result<(), Rejection> {
-    let client = |layer: &Layer| if layer.distrusts(peer) { peer } else { origin };
+pub(crate) fn admit_address(
+    site: &Site,
+    peer: &Client,
+    headers: &HeaderMap,
+) -> Result<(), Rejection> {
+    let trusted = &site.route.filters.trusted;
+    let origin = peer.origin(headers, trusted);
+    // The proxies of a site cannot speak to the default middleware.
+    let client = |layer: &Layer| match layer.is_default {
+        true => peer.origin(headers, &layer.filters.trusted),
+        false => origin,
+    };
     for layer in site.layers.iter().filter(|layer| !layer.filters.clients.is_empty()) {
         let allows = |address| layer.filters.clients.iter().any(|net| net.contains(&address));
         if !allows(origin) || !allows(client(layer)) {
             return Err(plain(StatusCode::FORBIDDEN, "Access denied.").into());
+        }
+        // A list of addresses without `trust` may be meant for the proxy itself.
+        let is_for_visitors = !trusted.is_empty() || LAN_SAMPLES.into_iter().all(allows);
+        let proxies = if layer.is_default { &layer.filters.trusted } else { trusted };
+        if is_for_visitors
+            && !peer.hidden_visitors(headers, client(layer), proxies).into_iter().all(allows)
+        {
+            let text = "Access denied: a proxy has forwarded this request from outside the allowed networks.";
+            return Err(plain(StatusCode::FORBIDDEN, text).into());
         }
     }
     for layer in &site.layers {
@@ -135,17 +167,21 @@ async fn authenticate(
     Ok(user)
 }
 
-fn redirect_to(to: &Redirect, uri: &Uri) -> Response<ResponseBody> {
+/// Returns the URL to which a request is redirected.
+pub(crate) fn redirect_target(to: &Redirect, uri: &Uri) -> String {
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let target = match to.keep_path {
+    match to.keep_path {
         true => format!("{}{path}", to.to.trim_end_matches('/')),
         false => to.to.clone(),
-    };
+    }
+}
+
+fn redirect_to(to: &Redirect, uri: &Uri) -> Response<ResponseBody> {
     let status = match to.permanent {
         true => StatusCode::PERMANENT_REDIRECT,
         false => StatusCode::TEMPORARY_REDIRECT,
     };
-    redirect(status, &target)
+    redirect(status, &redirect_target(to, uri))
 }
 
 /// Returns the user if the password is right.
@@ -205,7 +241,8 @@ async fn forward_auth(
         }
     };
     let answer = async {
-        let connected = worker.pool.connect(address, Upstream::Http, Purpose::NonIdempotent).await;
+        let connected =
+            worker.pool.connect(address, Upstream::Http.into(), Purpose::NonIdempotent).await;
         let (sender, busy) = connected.map_err(|error| error.to_string())?;
         let Sender::Http1(mut sender) = sender else { return Err("wrong protocol".to_owned()) };
         let response = sender.send_request(subrequest).await.map_err(|error| error.to_string())?;
@@ -240,6 +277,12 @@ fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
     for name in [CONTENT_LENGTH, CONTENT_TYPE] {
         headers.remove(name);
     }
+    // The server must judge the host and path that were routed. Tunnels pass on any others that a visitor names.
+    strip_path_overrides(headers);
+    if let Some(host) = request.headers.get(HOST) {
+        let claimed = request.headers.get(X_FORWARDED_HOST).filter(|it| only_adds_port(it, host));
+        headers.insert(X_FORWARDED_HOST, claimed.unwrap_or(host).clone());
+    }
     let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let forwarded = [
         (HOST, format!("{}:{}", url.host, url.port)),
@@ -252,6 +295,12 @@ fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
         }
     }
     subrequest
+}
+
+/// Returns true if `claimed` is `host` with the port of a proxy.
+fn only_adds_port(claimed: &HeaderValue, host: &HeaderValue) -> bool {
+    let port = claimed.as_bytes().strip_prefix(host.as_bytes());
+    matches!(port, Some([b':', digits @ ..]) if digits.iter().all(u8::is_ascii_digit))
 }
 
 #[cfg(test)]

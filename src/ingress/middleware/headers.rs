@@ -1,18 +1,12 @@
 //! Headers between a client and a replica.
 
-use std::net::IpAddr;
-
 use hyper::header::{
-    CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE,
+    CONNECTION, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE,
     PROXY_AUTHORIZATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 
-const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+pub(super) const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
+pub(super) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// Headers that only concern one connection (RFC 9110, section 7.6.1).
 static HOP_BY_HOP: [HeaderName; 7] = [
     HeaderName::from_static("keep-alive"),
@@ -23,8 +17,10 @@ static HOP_BY_HOP: [HeaderName; 7] = [
     TRANSFER_ENCODING,
     UPGRADE,
 ];
-/// Values of `Connection` that remove no header of that name. `Keep-Alive` is always removed.
-const IGNORED_CONNECTION_TOKENS: [&str; 4] = ["keep-alive", "", "te", "host"];
+/// Values of `Connection` that remove no header of that name. `Keep-Alive` is always removed, and a visitor must not
+/// hide the address that a proxy has added.
+const IGNORED_CONNECTION_TOKENS: [&str; 7] =
+    ["keep-alive", "", "te", "host", "x-forwarded-for", "x-real-ip", "forwarded"];
 /// Headers from which some frameworks and authentication servers take the path, instead of from the request.
 static PATH_OVERRIDES: [HeaderName; 4] = [
     HeaderName::from_static("x-forwarded-prefix"),
@@ -47,13 +43,6 @@ pub(crate) fn join_repeated(headers: &mut HeaderMap) {
             headers.insert(name, joined.expect("each line is valid"));
         }
     }
-}
-
-/// Appends an element to a comma-separated header, which need not be ASCII.
-fn append(list: Option<&HeaderValue>, element: HeaderValue) -> HeaderValue {
-    let Some(list) = list else { return element };
-    let joined = [list.as_bytes(), b", ", element.as_bytes()].concat();
-    HeaderValue::try_from(joined).expect("both parts are valid")
 }
 
 /// Removes the headers with which a client could name another path than the one that was authorized.
@@ -103,75 +92,6 @@ fn contains_h2c(upgrade: &HeaderValue) -> bool {
 pub(crate) fn request_upgrade(headers: &mut HeaderMap, to: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, to);
-}
-
-/// What a replica is told about the client's connection.
-#[derive(Debug, Clone)]
-pub(crate) struct Client {
-    pub(crate) address: IpAddr,
-    text: HeaderValue,
-    /// The start of its element in `Forwarded` (RFC 7239).
-    forwarded: String,
-    proto: HeaderValue,
-    port: HeaderValue,
-}
-
-impl Client {
-    pub(crate) fn new(address: IpAddr, is_secure: bool) -> Self {
-        let address = address.to_canonical();
-        let value = |text: &str| HeaderValue::from_str(text).expect("it is an address");
-        let (proto, port) = if is_secure { ("https", "443") } else { ("http", "80") };
-        let forwarded = match address {
-            IpAddr::V4(address) => format!("for={address};proto={proto}"),
-            IpAddr::V6(address) => format!("for=\"[{address}]\";proto={proto}"),
-        };
-        let text = value(&address.to_string());
-        Self { address, text, forwarded, proto: value(proto), port: value(port) }
-    }
-
-    /// Returns true if the client uses TLS.
-    pub(crate) fn is_secure(&self) -> bool {
-        self.proto == "https"
-    }
-
-    /// Returns the address of the person behind a trusted proxy, or of the client itself.
-    pub(crate) fn origin(&self, headers: &HeaderMap, is_trusted: bool) -> IpAddr {
-        let header = headers.get_all(X_FORWARDED_FOR).iter().next_back().filter(|_| is_trusted);
-        // The client controls everything before the last element, and can make it invalid text.
-        let last = header.and_then(|header| header.as_bytes().rsplit(|byte| *byte == b',').next());
-        last.and_then(|last| str::from_utf8(last).ok()?.trim().parse().ok()).unwrap_or(self.address)
-    }
-
-    /// Tells the replica where the request comes from. What untrusted clients claim is removed.
-    pub(crate) fn set_forwarded(&self, headers: &mut HeaderMap, is_trusted: bool) {
-        let before = headers.remove(FORWARDED).filter(|_| is_trusted);
-        // Grow once for the headers below. This only fails for a map that is far larger than any request.
-        let _ = headers.try_reserve(6);
-        let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-        let own = match host.filter(|host| !host.contains(['"', '\\'])) {
-            Some(host) => [&self.forwarded, ";host=\"", host, "\""].concat(),
-            None => self.forwarded.clone(),
-        };
-        if let Ok(own) = HeaderValue::try_from(own) {
-            headers.insert(FORWARDED, append(before.as_ref(), own));
-        }
-        if is_trusted {
-            let chain = append(headers.get(X_FORWARDED_FOR), self.text.clone());
-            headers.insert(X_FORWARDED_FOR, chain);
-            headers.entry(X_FORWARDED_PROTO).or_insert_with(|| self.proto.clone());
-            headers.entry(X_FORWARDED_PORT).or_insert_with(|| self.port.clone());
-            headers.entry(X_REAL_IP).or_insert_with(|| self.text.clone());
-        } else {
-            headers.insert(X_FORWARDED_FOR, self.text.clone());
-            headers.insert(X_FORWARDED_PROTO, self.proto.clone());
-            headers.insert(X_FORWARDED_PORT, self.port.clone());
-            headers.insert(X_REAL_IP, self.text.clone());
-            headers.remove(X_FORWARDED_HOST);
-        }
-        if let Some(host) = headers.get(HOST).cloned() {
-            headers.entry(X_FORWARDED_HOST).or_insert(host);
-        }
-    }
 }
 
 /// Sets or removes headers.
@@ -226,44 +146,6 @@ mod tests {
             headers(&[("connection", "upgrade, host"), ("upgrade", "H2C"), ("host", "a")]);
         assert_eq!(strip_hop_by_hop(&mut all), None);
         assert_eq!(all, headers(&[("host", "a")]));
-    }
-
-    #[test]
-    fn forwarded_headers_are_kept_only_from_trusted_proxies() {
-        let claims = [("x-forwarded-for", "1.1.1.1"), ("host", "a"), ("x-forwarded-proto", "ftp")];
-        let (mut all, address) = (headers(&claims), IpAddr::from([10, 0, 0, 1]));
-        let client = Client::new(address, true);
-        assert_eq!(client.origin(&all, false), address);
-        client.set_forwarded(&mut all, false);
-        assert_eq!(
-            (&all["x-forwarded-for"], &all["x-forwarded-proto"]),
-            (&"10.0.0.1".parse().unwrap(), &"https".parse().unwrap())
-        );
-        assert_eq!(all["x-forwarded-host"], "a");
-        assert_eq!(all["forwarded"], "for=10.0.0.1;proto=https;host=\"a\"");
-        let mut all = headers(&claims);
-        assert_eq!(client.origin(&all, true), IpAddr::from([1, 1, 1, 1]));
-        client.set_forwarded(&mut all, true);
-        assert_eq!(all["x-forwarded-for"], "1.1.1.1, 10.0.0.1");
-        assert_eq!(all["x-forwarded-proto"], "ftp");
-        let mut all = headers(&[("forwarded", "for=1.1.1.1"), ("host", "a\"")]);
-        Client::new("2001:db8::1".parse().unwrap(), false).set_forwarded(&mut all, true);
-        assert_eq!(all["forwarded"], "for=1.1.1.1, for=\"[2001:db8::1]\";proto=http");
-    }
-
-    #[test]
-    fn client_cannot_hide_its_address_behind_a_trusted_proxy() {
-        let proxy = Client::new(IpAddr::from([10, 0, 0, 1]), true);
-        for claim in [&b"10.0.0.9"[..], b"\xff"] {
-            let mut all = HeaderMap::new();
-            for line in [claim, b"192.0.2.7"] {
-                all.append(X_FORWARDED_FOR, HeaderValue::from_bytes(line).unwrap());
-            }
-            join_repeated(&mut all);
-            assert_eq!(proxy.origin(&all, true), IpAddr::from([192, 0, 2, 7]));
-            proxy.set_forwarded(&mut all, true);
-            assert_eq!(all[X_FORWARDED_FOR].as_bytes(), [claim, b", 192.0.2.7, 10.0.0.1"].concat());
-        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Checks and changes requests and responses on their way.
 
+pub(crate) mod client;
 pub(crate) mod compress;
 pub(crate) mod filter;
 pub(crate) mod headers;

@@ -40,7 +40,16 @@ pub(crate) fn is_ambiguous(
     }
     let is_unsafe =
         |path: &str| differs(path, PathComparison::Exact) || differs(path, PathComparison::Lenient);
-    if is_divided && interpretations(path).is_none_or(|all| all.iter().any(|path| is_unsafe(path)))
+    // A backend would get such a path with its prefix, and so reach what only longer, maybe protected paths lead to.
+    let keeps_prefix = |path: &str| match table
+        .find(Lookup { path, ..lookup }, PathComparison::Exact)
+    {
+        RouteMatch::Site(other) => removed.is_empty() && !split(&other.route, path).0.is_empty(),
+        RouteMatch::HttpsRequired | RouteMatch::NotFound => false,
+    };
+    if is_divided
+        && interpretations(path)
+            .is_none_or(|all| all.iter().any(|path| is_unsafe(path) || keeps_prefix(path)))
     {
         return true;
     }

@@ -2,7 +2,7 @@
 
 use hyper::http::request::Parts;
 
-use crate::middleware::headers::Client;
+use crate::middleware::client::Client;
 
 /// What a route is selected by.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +15,8 @@ pub(crate) struct Lookup<'r> {
     pub(crate) request: &'r Parts,
     /// The connection.
     pub(crate) client: &'r Client,
+    /// Whether it counts as a request over HTTPS.
+    pub(crate) is_secure: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! Evaluates the rules of routes from labels: conditions on requests, and redirects by regular expression.
 
+use std::collections::BTreeSet;
+
 use hyper::StatusCode;
 use hyper::header::{HOST, HeaderName};
 use ipnet::IpNet;
@@ -77,18 +79,19 @@ impl Condition {
     }
 
     /// Returns true if it holds for a request whose path has the form of [`for_routing`](super::path::for_routing).
-    pub(crate) fn matches(&self, lookup: Lookup<'_>) -> bool {
-        let Lookup { host, path, request, client } = lookup;
+    /// `trusted` are the proxies that may name the client.
+    pub(crate) fn matches(&self, lookup: Lookup<'_>, trusted: &BTreeSet<IpNet>) -> bool {
+        let Lookup { host, path, request, client, is_secure: _ } = lookup;
         match self {
-            Self::All(parts) => parts.iter().all(|part| part.matches(lookup)),
-            Self::Any(parts) => parts.iter().any(|part| part.matches(lookup)),
-            Self::Not(inner) => !inner.matches(lookup),
+            Self::All(parts) => parts.iter().all(|part| part.matches(lookup, trusted)),
+            Self::Any(parts) => parts.iter().any(|part| part.matches(lookup, trusted)),
+            Self::Not(inner) => !inner.matches(lookup, trusted),
             Self::Host(pattern) => host_matches(pattern, host),
             Self::HostRegex(regex) => regex.is_match(host),
             Self::Path(pattern) => pattern.matches(path, PathComparison::Exact),
             Self::PathRegex(regex) => regex.is_match(path),
             Self::Method(method) => request.method.as_str() == method,
-            Self::Client(network) => network.contains(&client.address),
+            Self::Client(network) => network.contains(&client.origin(&request.headers, trusted)),
             Self::Header(name, regex) => {
                 let mut values = request.headers.get_all(name).iter();
                 values.any(|value| regex.is_match(&String::from_utf8_lossy(value.as_bytes())))
@@ -115,7 +118,7 @@ impl UrlRedirect {
 
     /// Returns the status and target for a normalized request, unless its URL stays the same.
     pub(crate) fn apply(&self, lookup: Lookup<'_>) -> Option<(StatusCode, String)> {
-        let scheme = if lookup.client.is_secure() { "https" } else { "http" };
+        let scheme = if lookup.is_secure { "https" } else { "http" };
         let host = lookup.request.headers.get(HOST)?.to_str().ok()?;
         let url = format!("{scheme}://{host}{}", lookup.request.uri);
         let to = self.regex.replace(&url, &self.replacement);

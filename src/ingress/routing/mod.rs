@@ -5,5 +5,6 @@ pub(crate) mod lookup;
 pub(crate) mod matcher;
 pub(crate) mod path;
 pub(crate) mod pattern;
+mod proxies;
 pub(crate) mod table;
 pub(crate) mod target;

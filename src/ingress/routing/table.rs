@@ -2,10 +2,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
+use ipnet::IpNet;
 use muster_model::{
     AppName, Filters, HttpUrl, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute,
     Sites,
@@ -15,6 +16,7 @@ use super::lookup::{Lookup, PathComparison};
 use super::matcher::{Condition, UrlRedirect, compile};
 use super::path::for_routing;
 use super::pattern::Pattern;
+use super::proxies::KnownProxies;
 use crate::counters::{CounterRegistry, Counters};
 use crate::middleware::rate_limit::Limiter;
 
@@ -61,6 +63,8 @@ pub(crate) struct Site {
     pub(crate) redirects: Vec<UrlRedirect>,
     /// The condition that replaces the paths of the route.
     matcher: Option<Condition>,
+    /// The proxies that may name the client for `matcher`.
+    proxies: BTreeSet<IpNet>,
     /// The counters of the service.
     pub(crate) counters: Arc<Counters>,
 }
@@ -73,7 +77,7 @@ pub(crate) struct Layer {
     pub(crate) servers: Option<Vec<SocketAddr>>,
     pub(crate) limiter: Option<Arc<Limiter>>,
     /// See [`Guard::is_default`](muster_model::Guard::is_default).
-    is_default: bool,
+    pub(crate) is_default: bool,
 }
 
 impl Layer {
@@ -107,11 +111,6 @@ impl Layer {
         });
         layers.collect()
     }
-
-    /// Returns true if it also checks a proxy itself, although the site may trust it.
-    pub(crate) fn distrusts(&self, peer: IpAddr) -> bool {
-        self.is_default && !self.filters.trusted.iter().any(|net| net.contains(&peer))
-    }
 }
 
 /// What happens to a request.
@@ -129,8 +128,9 @@ impl Table {
     /// Prepares the routes. Also returns what is wrong with them; a part with an error is left out.
     pub(crate) fn new(sites: Sites, counters: &CounterRegistry) -> (Self, Vec<String>) {
         let (mut table, mut problems) = (Self::default(), Vec::new());
+        let proxies = KnownProxies::new(&sites);
         for route in sites.routes {
-            let site = Arc::new(Site::new(route, counters, &mut problems));
+            let site = Arc::new(Site::new(route, &proxies, counters, &mut problems));
             table.has_passthrough |= site.route.tls == RouteTls::Passthrough;
             table.has_ranks |= site.route.rule.is_some();
             for host in &site.route.hosts {
@@ -163,7 +163,7 @@ impl Table {
     pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: PathComparison) -> RouteMatch<'_> {
         let path = for_routing(lookup.path);
         let matches = |rule: &&Rule| rule.matches(Lookup { path: &path, ..lookup }, spelling);
-        let is_secure = lookup.client.is_secure();
+        let is_secure = lookup.is_secure;
         let winners =
             self.has_ranks.then(|| self.best_label_routes(lookup.host, is_secure, matches));
         let is_outranked = |rule: &Rule| {
@@ -280,7 +280,7 @@ impl Rule {
     /// Returns true if a request matches whose path has the form of [`for_routing`].
     fn matches(&self, lookup: Lookup<'_>, spelling: PathComparison) -> bool {
         match &self.site.matcher {
-            Some(matcher) => matcher.matches(lookup),
+            Some(matcher) => matcher.matches(lookup, &self.site.proxies),
             None => self.path.as_ref().is_none_or(|path| path.matches(lookup.path, spelling)),
         }
     }
@@ -308,17 +308,17 @@ impl Rule {
 }
 
 impl Site {
-    /// Returns true if a client is a proxy that may speak for others.
-    pub(crate) fn trusts(&self, client: IpAddr) -> bool {
-        self.route.filters.trusted.iter().any(|net| net.contains(&client))
-    }
-
     /// Returns true if another site leads to the same service.
     fn is_same_service(&self, other: &Self) -> bool {
         (&self.app, &self.service) == (&other.app, &other.service)
     }
 
-    fn new(mut from: SiteRoute, counters: &CounterRegistry, problems: &mut Vec<String>) -> Self {
+    fn new(
+        mut from: SiteRoute,
+        proxies: &KnownProxies,
+        counters: &CounterRegistry,
+        problems: &mut Vec<String>,
+    ) -> Self {
         if !from.route.filters.middlewares.is_empty() {
             // Nobody has resolved them.
             from.route.filters = Filters::deny_all();
@@ -329,7 +329,7 @@ impl Site {
             route.filters = Filters::deny_all();
             (None, Vec::new())
         });
-        let layers = Layer::all(&from, counters);
+        let (layers, proxies) = (Layer::all(&from, counters), proxies.of(&from));
         let SiteRoute { app, service, route, replicas, sleeps, requests_max, others: _ } = from;
         let counters = counters.for_service(&app, &service);
         if let Some(max) = requests_max {
@@ -354,6 +354,7 @@ impl Site {
             layers,
             redirects,
             matcher,
+            proxies,
             app,
             service,
             route,
@@ -371,7 +372,7 @@ fn header(name: &str, value: &str) -> Option<(HeaderName, Option<HeaderValue>)> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::middleware::headers::Client;
+    use crate::middleware::client::Client;
 
     fn route(host: &str, paths: &[&str], tls: RouteTls) -> Route {
         let paths = paths.iter().map(|path| PathMatch::Prefix((*path).to_owned())).collect();
@@ -395,8 +396,9 @@ mod tests {
         let (scheme, rest) = url.split_once("://").unwrap();
         let (host, path) = rest.split_once('/').unwrap();
         let request = &hyper::Request::new(()).into_parts().0;
-        let client = &Client::new([127, 0, 0, 1].into(), scheme == "https");
-        let lookup = Lookup { host, path: &format!("/{path}"), request, client };
+        let client = &Client::new([127, 0, 0, 1].into(), false, Arc::default());
+        let is_secure = scheme == "https";
+        let lookup = Lookup { host, path: &format!("/{path}"), request, client, is_secure };
         match table.find(lookup, PathComparison::Exact) {
             RouteMatch::Site(site) => site.service.to_string(),
             RouteMatch::HttpsRequired => "https".to_owned(),

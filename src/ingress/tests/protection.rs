@@ -17,7 +17,7 @@ impl TestIngress {
 }
 
 /// Returns the path that the replica got, or the status if it was not asked.
-fn outcome(response: &str) -> &str {
+pub(super) fn outcome(response: &str) -> &str {
     match response.split_once("\r\n\r\nGET ") {
         Some((_, request)) => request.split(' ').next().unwrap(),
         None => &response[9..12],
@@ -192,6 +192,13 @@ fn route_with_an_invalid_rule_fails_closed() {
 }
 
 #[test]
+fn encoded_path_cannot_skip_the_removal_of_a_prefix() {
+    let strip = Filters { strip_prefixes: vec!["/api".to_owned()], ..Filters::default() };
+    let proxy = TestIngress::with_service(vec![http(), route_at("/api", strip)]);
+    proxy.check(&[("/api/a%2Fb", "/a%2Fb"), ("/x/a%2Fb", "/x/a%2Fb"), ("/x/..%2Fapi/a", "400")]);
+}
+
+#[test]
 fn headers_cannot_override_the_path_or_open_a_tunnel() {
     let proxy = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
     let request = with_header(&get("/"), "X-Original-URL: /admin\r\nUpgrade: h2c");
@@ -200,15 +207,15 @@ fn headers_cannot_override_the_path_or_open_a_tunnel() {
     assert!(!response.contains("/admin") && !response.contains("h2c"), "{response}");
 }
 
-fn guard(filters: Filters) -> Guard {
+pub(super) fn guard(filters: Filters) -> Guard {
     Guard { middleware: Middleware { filters, ..Middleware::default() }, ..Guard::default() }
 }
 
-fn guarded(guard: Guard, own: Filters) -> Route {
+pub(super) fn guarded(guard: Guard, own: Filters) -> Route {
     Route { filters: Filters { guards: vec![guard], ..own }, ..http() }
 }
 
-fn only(network: &str) -> Filters {
+pub(super) fn only(network: &str) -> Filters {
     Filters { clients: [network.parse().unwrap()].into(), ..Filters::default() }
 }
 

@@ -1,6 +1,7 @@
 //! HTTPS ingress on three hosts: requests, updates, WebSockets, failures, and certificates from a CA.
 
 mod middlewares;
+mod tunnels;
 mod wildcards;
 
 use std::path::{Path, PathBuf};
