@@ -1,5 +1,6 @@
-//! Configs and secrets. Their content is part of the revision.
+//! Configs, secrets and mounted project files. Their content is part of the revision.
 
+pub(crate) mod ciphertext;
 pub(crate) mod contents;
 pub(crate) mod encrypted;
 pub(crate) mod project_files;
@@ -9,10 +10,11 @@ use std::path::Path;
 use data_encoding::BASE64;
 
 use self::contents::read_for;
+use self::project_files::{Entry, source};
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
 use crate::used_objects::UsedObjects;
-use muster_compose::project::{FileObject, FileReference, Project};
+use muster_compose::project::{FileObject, FileReference, Project, VolumeMount};
 use muster_model::{FileSpec, StoredKind, StoredName, clean_path};
 
 /// Default permission bits.
@@ -47,6 +49,30 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Vec<FileSpec> {
         files.extend(file(scope, kind, wanted, object));
     }
     files
+}
+
+/// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
+pub(crate) fn for_mount(scope: &mut Scope<'_>, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
+    let (source, target) = (source(mount)?, clean_path(&mount.target));
+    let entries = scope.project_files.entries(mount)?.to_vec();
+    let file = |Entry { name, content, uid, gid, mode }| {
+        let below =
+            |top: &str| if name.is_empty() { top.to_owned() } else { format!("{top}/{name}") };
+        let bytes = BASE64.decode(content.as_bytes()).unwrap_or_default();
+        let plain = encrypted::decrypt(scope, "volumes", below(&source).as_ref(), &bytes);
+        FileSpec {
+            target: below(&target),
+            content: plain.map_or(content, |plain| BASE64.encode(&plain)),
+            uid,
+            gid,
+            mode,
+            // They may contain passwords.
+            secret: true,
+            external: None,
+            mount: Some(target.clone()),
+        }
+    };
+    Some(entries.into_iter().map(file).collect())
 }
 
 fn file(

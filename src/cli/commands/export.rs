@@ -67,7 +67,7 @@ pub(crate) async fn run(args: ExportArgs, global: ProjectArgs, context: &Context
     }
     let project_args = global.merge(args.project);
     let loaded = load::load(&project_args, &[], Some(context))?;
-    load::reject_secret_variables(&loaded)?;
+    crate::deploy::encrypted::reject(&loaded)?;
     let (format, output) = (args.to.unwrap_or(ExportFormat::Kubernetes), args.output.as_deref());
     let conversion = Conversion::prepare((&project_args, &loaded), format, &args.choices, output);
     let export = conversion.await?.export(&RealDisk)?;

@@ -110,7 +110,7 @@ pub(crate) async fn run(
         return Err(error.hint("save it to a file"));
     }
     let loaded = load::load(&args.project, &[], Some(context))?;
-    load::reject_secret_variables(&loaded)?;
+    crate::deploy::encrypted::reject(&loaded)?;
     let project = &loaded.project;
     let folder = args.output.clone().unwrap_or_else(|| project.working_dir.join("kubernetes"));
     let folder = resolve(&std::path::absolute(folder)?);

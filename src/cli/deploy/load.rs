@@ -10,7 +10,7 @@ use crate::errors::{CliError, ErrorMessage, Kind};
 use crate::ui::printer::{self, Paint, coloured, line};
 use muster_api::client::{Client, ClientError};
 use muster_api::{ErrorKind, edits, secret_sources};
-use muster_compose::secrets::{Keys, SecretSources, first_secret};
+use muster_compose::secrets::{Keys, SecretSources};
 use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
 use muster_model::{AppName, AppSource, HostId, Revision, SealedRevision, ServiceName};
 use muster_translate::{LocationIndex, Note, Translation, Verdict, source};
@@ -392,23 +392,6 @@ fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {
 fn location_suffix(places: &LocationIndex<'_>, path: &str) -> String {
     let location = places.find(path);
     location.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line))
-}
-
-/// Refuses a project whose services use encrypted variables, for commands that write it to files.
-///
-/// # Errors
-///
-/// If there is such a variable.
-pub(crate) fn reject_secret_variables(loaded: &Loaded) -> Result<(), CliError> {
-    let project = &loaded.project;
-    let files = project.configs.values().chain(project.secrets.values());
-    let contents = files.filter_map(|file| project.environment.get(file.environment.as_ref()?));
-    let json = serde_json::to_string(project).unwrap_or_default();
-    let Some(name) = contents.chain([&json]).find_map(|text| first_secret(text)) else {
-        return Ok(());
-    };
-    Err(CliError::user(format!("cannot export the secret variable `{name}`"))
-        .hint("to write its value to the export, decrypt the env file with `sops decrypt` first"))
 }
 
 /// Returns the current revision for changes.

@@ -6,6 +6,7 @@ mod data_mounts;
 mod dependencies;
 pub(crate) mod desired;
 pub(crate) mod drain;
+pub(crate) mod encrypted;
 pub(crate) mod exits;
 pub(crate) mod failure_logs;
 pub(crate) mod failures;

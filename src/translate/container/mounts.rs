@@ -17,7 +17,7 @@ pub(crate) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
         scope.refused("volumes_from", reason, "use a service of the project");
     }
     for volume in &scope.project.mounts_of(scope.service) {
-        if let Some(read) = crate::files::project_files::for_mount(scope, volume) {
+        if let Some(read) = crate::files::for_mount(scope, volume) {
             note_read_only(scope, volume);
             files.extend(read);
             continue;

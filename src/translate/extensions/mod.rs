@@ -13,7 +13,7 @@ pub(crate) mod health;
 pub mod ingress;
 pub mod reload;
 pub(crate) mod rollout;
-pub mod sops;
+pub(crate) mod sops;
 pub mod standby;
 pub mod update;
 pub mod workload;

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::ciphertext::{KEY, decrypts, is_encrypted};
 use super::project_files::{ProjectFiles, containers, source};
-use crate::extensions::sops::{KEY, decrypts};
 use crate::scope::Scope;
 use crate::verdict::{Notes, Verdict};
 use muster_compose::inputs::key;
@@ -15,8 +15,6 @@ use muster_model::{is_system_path, is_within};
 
 /// Maximum number of entries of a mounted folder that are searched, from the top. It may hold a photo library.
 const SEARCHED_MAX: usize = 500;
-/// Maximum size of a file that is searched there.
-const SEARCHED_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the plaintext of a file of a service, or `None` if the service gets it as it is. If it cannot be decrypted,
 /// refuses the key `setting`.
@@ -85,12 +83,6 @@ fn find_encrypted(project: &Project, top: PathBuf) -> Option<PathBuf> {
         }
     }
     None
-}
-
-/// Returns true for a small file on this machine that has ciphertext.
-pub(crate) fn is_encrypted(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() <= SEARCHED_BYTES_MAX)
-        && fs::read(path).is_ok_and(|content| has_ciphertext(&content))
 }
 
 /// Returns a file that a service of the project expects to get decrypted.

@@ -8,15 +8,13 @@ use std::sync::Arc;
 
 use data_encoding::BASE64;
 
+use super::ciphertext::{decrypts, is_encrypted};
 use super::contents::read;
-use super::encrypted::{self, is_encrypted};
-use crate::extensions::sops::decrypts;
-use crate::scope::Scope;
 use crate::service::{as_service, steps_of};
 use muster_compose::inputs::SealedFiles;
 use muster_compose::project::{MountType, Project, Service, VolumeMount};
 use muster_compose::secrets::{Locked, has_ciphertext};
-use muster_model::{FileSpec, clean_path, is_within, relative_to};
+use muster_model::{clean_path, is_os_path, is_within, relative_to};
 use muster_os::Stat;
 use muster_os::path::is_absolute;
 
@@ -33,6 +31,8 @@ const DATABASE_EXTENSIONS: [&str; 6] = ["db", "sqlite", "sqlite3", "rdb", "aof",
 pub(crate) struct ProjectFiles {
     /// Whether the command runs on a machine outside the cluster. No host has its files.
     remote: bool,
+    /// The project folder, or the checkout.
+    top: String,
     /// The files that replace the disk.
     sealed: Option<Arc<SealedFiles>>,
     /// Mounted paths that cannot be part of the revision, because they are outside the project folder or a service may
@@ -99,6 +99,7 @@ impl ProjectFiles {
         Self {
             remote,
             excluded: written.collect(),
+            top: checkout.map_or(folder, str::to_owned),
             sealed,
             cache: BTreeMap::new(),
             plaintexts: BTreeMap::new(),
@@ -106,14 +107,14 @@ impl ProjectFiles {
         }
     }
 
-    /// Returns the number and the size of the files that [`for_mount`] would return.
+    /// Returns the number and the size of the files that [`super::for_mount`] would return.
     pub(crate) fn size_of(&mut self, mount: &VolumeMount) -> Option<(u64, u64)> {
         let entries = self.entries(mount)?;
         let size = |entry: &Entry| entry.content.len() + entry.name.len() + 2 * mount.target.len();
         Some((entries.len() as u64, entries.iter().map(size).sum::<usize>() as u64))
     }
 
-    fn entries(&mut self, mount: &VolumeMount) -> Option<&[Entry]> {
+    pub(super) fn entries(&mut self, mount: &VolumeMount) -> Option<&[Entry]> {
         let source = source(mount)?;
         if self.is_writable(&source) {
             return None;
@@ -142,12 +143,21 @@ impl ProjectFiles {
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
         let is_apart = |other: &str| self.remote && source != other && is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
-        self.excluded.iter().any(|other| overlaps(other) && !is_apart(other))
+        let mut others =
+            self.excluded.iter().filter(|other| *other == source || self.is_local(other));
+        others.any(|other| overlaps(other) && !is_apart(other))
     }
 
     /// Returns true if a service may write to a folder that contains a path.
     pub(crate) fn is_in_written_folder(&self, source: &str) -> bool {
-        self.excluded.iter().any(|other| other != source && is_within(source, other))
+        self.excluded
+            .iter()
+            .any(|other| other != source && is_within(source, other) && self.is_local(other))
+    }
+
+    /// Returns false for a path such as `/` if it means that of a host, which does not contain the project.
+    fn is_local(&self, path: &str) -> bool {
+        !self.remote || !is_os_path(path) || is_within(path, &self.top)
     }
 
     /// Reads a file or folder. Returns `None` if it is missing, empty or too large, or contains more than files.
@@ -191,30 +201,6 @@ impl ProjectFiles {
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Some(entries)
     }
-}
-
-/// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
-pub(crate) fn for_mount(scope: &mut Scope<'_>, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
-    let (source, target) = (source(mount)?, clean_path(&mount.target));
-    let entries = scope.project_files.entries(mount)?.to_vec();
-    let file = |Entry { name, content, uid, gid, mode }| {
-        let below =
-            |top: &str| if name.is_empty() { top.to_owned() } else { format!("{top}/{name}") };
-        let bytes = BASE64.decode(content.as_bytes()).unwrap_or_default();
-        let plain = encrypted::decrypt(scope, "volumes", below(&source).as_ref(), &bytes);
-        FileSpec {
-            target: below(&target),
-            content: plain.map_or(content, |plain| BASE64.encode(&plain)),
-            uid,
-            gid,
-            mode,
-            // They may contain passwords.
-            secret: true,
-            external: None,
-            mount: Some(target.clone()),
-        }
-    };
-    Some(entries.into_iter().map(file).collect())
 }
 
 /// Returns the enabled services, the jobs, and the steps of both.

@@ -148,3 +148,10 @@ fn what_cannot_be_shared_is_refused_or_named() {
     assert!(!file.refusals.is_empty() && says(&file, "is not in the repository"));
     assert!(says(&lab.deploy("wiki", "../../conf:/b:ro"), "without what app `shop` writes"));
 }
+
+#[test]
+fn mount_of_the_root_of_a_host_does_not_turn_files_into_data() {
+    let mut lab = Repository::new();
+    lab.write("apps/exporter/conf/rules", "a");
+    assert_eq!(lab.data("exporter", "'/:/host:ro', './conf:/conf:ro'"), ["/"]);
+}
