@@ -35,7 +35,7 @@ use self::containers::stop_tracker::StopRequests;
 use self::containers::usage::UsageReader;
 use self::containers::{InspectCache, names, pause, signals};
 use self::hijack::PendingAttaches;
-use self::images::{build, layers, local, registries, versions};
+use self::images::{build, cache, layers, local, registries, versions};
 use self::networks::compose_networks;
 use self::secrets::SecretFolder;
 use self::session::Daemon;
@@ -218,6 +218,14 @@ impl Engine for DockerApi {
 
     async fn registries(&self) -> Result<crate::Registries, EngineError> {
         registries::settings(&self.daemon).await
+    }
+
+    async fn build_cache_size(&self) -> Result<u64, EngineError> {
+        cache::size(&self.daemon).await
+    }
+
+    async fn prune_build_cache(&self, unused_for: std::time::Duration) -> Result<u64, EngineError> {
+        cache::prune(&self.daemon, unused_for).await
     }
 
     async fn pull(

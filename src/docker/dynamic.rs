@@ -21,14 +21,17 @@ macro_rules! engine_trait {
         $(streams {
             $($(#[$stream_doc:meta])* fn $open:ident(&self $(, $option:ident: $kind:ty)* $(,)?) -> $stream:ty;)*
         })?
-        $(optional { $($(#[$optional_doc:meta])* async fn $list:ident(&self) -> $listed:ty;)* })?
+        $(optional {
+            $($(#[$optional_doc:meta])* async fn $list:ident(&self $(, $limit:ident: $bound:ty)*) -> $listed:ty;)*
+        })?
         $(provided { $($provided:tt)* })?
     ) => {
         $(#[$trait_doc])*
         pub trait $trait $(: $parent + Send + Sync + 'static)? {
             $($(#[$doc])* fn $call(&self $(, $arg: $type)*) -> impl Future<Output = $output> + Send;)*
             $($($(#[$stream_doc])* fn $open(&self $(, $option: $kind)*) -> $stream;)*)?
-            $($($(#[$optional_doc])* fn $list(&self) -> impl Future<Output = $listed> + Send {
+            $($($(#[$optional_doc])* fn $list(&self $(, $limit: $bound)*) -> impl Future<Output = $listed> + Send {
+                $(let _ = $limit;)*
                 async { Ok(Default::default()) }
             })*)?
             $($($provided)*)?
@@ -41,7 +44,7 @@ macro_rules! engine_trait {
             #[async_trait::async_trait]
             pub trait $trait: $(crate::dynamic::$parent +)? Send + Sync + 'static {
                 $($(#[$doc])* async fn $call(&self $(, $arg: $type)*) -> $output;)*
-                $($($(#[$optional_doc])* async fn $list(&self) -> $listed;)*)?
+                $($($(#[$optional_doc])* async fn $list(&self $(, $limit: $bound)*) -> $listed;)*)?
                 $($($(#[$stream_doc])* fn $open(&self $(, $option: $kind)*) -> $stream;)*)?
             }
 
@@ -50,8 +53,8 @@ macro_rules! engine_trait {
                 $(async fn $call(&self $(, $arg: $type)*) -> $output {
                     super::$trait::$call(self $(, $arg)*).await
                 })*
-                $($(async fn $list(&self) -> $listed {
-                    super::$trait::$list(self).await
+                $($(async fn $list(&self $(, $limit: $bound)*) -> $listed {
+                    super::$trait::$list(self $(, $limit)*).await
                 })*)?
                 $($(fn $open(&self $(, $option: $kind)*) -> $stream {
                     super::$trait::$open(self $(, $option)*)

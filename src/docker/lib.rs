@@ -22,6 +22,7 @@ mod compose;
 #[macro_use]
 mod deprecated;
 mod error;
+mod image_config;
 mod installation;
 mod objects;
 mod outline;
@@ -34,6 +35,7 @@ pub use self::timestamps::leading_time;
 pub use builds::*;
 pub use compose::*;
 pub use error::*;
+pub use image_config::ImageConfig;
 pub use installation::{EngineInfo, Offers, Registries, Unsupported};
 pub use objects::*;
 pub use outline::{ImageOutline, Layer};
@@ -44,6 +46,7 @@ use std::future::Future;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -248,6 +251,12 @@ engine_trait! {
 
         /// Returns how it connects to registries.
         async fn registries(&self) -> Result<Registries, EngineError>;
+
+        /// Returns the bytes of the build cache that no build is using. Images may share some of them.
+        async fn build_cache_size(&self) -> Result<u64, EngineError>;
+
+        /// Removes the build cache that no build has used for this long. Returns the freed bytes.
+        async fn prune_build_cache(&self, unused_for: Duration) -> Result<u64, EngineError>;
     }
     provided {
         /// Asks a container to stop, and kills it after its grace period. Succeeds if it was removed or has exited.

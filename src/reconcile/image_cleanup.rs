@@ -27,7 +27,8 @@ pub struct Policy {
 }
 
 impl Policy {
-    fn seconds(&self) -> u64 {
+    /// Returns how long an unneeded image is kept now, in seconds.
+    pub fn seconds(&self) -> u64 {
         let is_tight = |space: Space| space.free < space.size / 100 * FREE_PERCENT_MIN;
         match self.space {
             Some(space) if is_tight(space) => self.keep.as_secs().min(AGE_SECS_MIN),

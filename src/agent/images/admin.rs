@@ -136,6 +136,18 @@ impl Agent {
             let host = cluster.settings.name.clone();
             removed.push(RemovedImage { host, image: name, freed, kept });
         }
+        if request.unused.is_some() {
+            let freed = match request.dry_run {
+                true => self.engine.build_cache_size().await,
+                false => self.engine.prune_build_cache(Duration::ZERO).await,
+            };
+            if !matches!(freed, Ok(0)) {
+                let (host, image) =
+                    (cluster.settings.name.clone(), RemovedImage::BUILD_CACHE.to_owned());
+                let kept = freed.as_ref().err().map(EngineError::sentence);
+                removed.push(RemovedImage { host, image, freed: freed.unwrap_or_default(), kept });
+            }
+        }
         if !request.dry_run {
             // Other hosts must not try to copy them from here.
             cluster.observer.refresh().await;

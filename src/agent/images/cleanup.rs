@@ -1,4 +1,5 @@
-//! Removes images that muster pulled, copied or built on this host and that are no longer needed.
+//! Removes images that muster pulled, copied or built on this host and that are no longer needed, and with built
+//! ones the build cache that is as old.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use muster_docker::EngineError;
 use muster_docker::dynamic::Engine;
 use muster_doctor::space_of;
 use muster_logic::host::image_cleanup::{Cleanup, Policy};
+use muster_logic::placement::spare_images::is_built_image;
 use muster_logic::state::State;
 use muster_model::{AppName, WallSeconds, normal_reference};
 use muster_swarm::write_private;
@@ -20,6 +22,9 @@ use muster_swarm::write_private;
 /// How often unneeded images are removed, unless they are kept for a shorter time.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 const CLEANUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// How long the build cache is pruned after a built image was removed. The age of the image counts from the start of
+/// its build, and that of the cache from the end.
+const PRUNE_PERIOD: Duration = Duration::from_secs(2 * 3600);
 const FILE: &str = "images.json";
 
 /// Images that muster pulled, copied or built on this host. The list is also saved to disk.
@@ -96,9 +101,10 @@ pub(crate) async fn run(
     let pause = keep.clamp(CLEANUP_INTERVAL_MIN, CLEANUP_INTERVAL);
     let mut ticker = tokio::time::interval_at(Instant::now() + pause, pause);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut prune_until = Instant::now();
     loop {
         ticker.tick().await;
-        if let Err(error) = clean_up(&*engine, &core, &managed, keep).await {
+        if let Err(error) = clean_up(&*engine, &core, &managed, keep, &mut prune_until).await {
             tracing::debug!(%error, "cannot clean up images");
         }
     }
@@ -109,6 +115,7 @@ async fn clean_up(
     core: &CoreHandle,
     managed: &Arc<ManagedImages>,
     keep: Duration,
+    prune_until: &mut Instant,
 ) -> Result<(), EngineError> {
     let images = engine.local_images(false).await?;
     let info = engine.info().await?;
@@ -119,11 +126,19 @@ async fn clean_up(
     let needed = needed.into_keys().collect();
     let policy = Policy { keep, space };
     let due = move |known: &mut Cleanup| known.due(now(), &images, &needed, &policy);
-    for name in managed.update(due).await.unwrap_or_default() {
-        match engine.remove_image(&name).await {
+    let names = managed.update(due).await.unwrap_or_default();
+    for name in &names {
+        match engine.remove_image(name).await {
             Ok(()) => tracing::info!(image = name, "removed an unneeded image"),
             Err(error) => tracing::debug!(image = name, %error, "cannot remove an old image"),
         }
+    }
+    if names.iter().any(|name| is_built_image(name)) {
+        *prune_until = Instant::now() + PRUNE_PERIOD;
+    }
+    if Instant::now() < *prune_until {
+        let bytes = engine.prune_build_cache(Duration::from_secs(policy.seconds())).await?;
+        tracing::debug!(bytes, "pruned the build cache");
     }
     Ok(())
 }

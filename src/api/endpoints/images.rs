@@ -121,13 +121,18 @@ pub struct ImagesRemoved {
 pub struct RemovedImage {
     /// Name of the host.
     pub host: String,
-    /// Its reference, or its id if it has none.
+    /// Its reference, or its id if it has none. A prune also lists `build cache`.
     pub image: String,
     /// Number of bytes freed.
     pub freed: u64,
     /// Why it was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<String>,
+}
+
+impl RemovedImage {
+    /// The name under which a prune lists the build cache of a host.
+    pub const BUILD_CACHE: &str = "build cache";
 }
 
 /// An image to look up in its registry and to pull.

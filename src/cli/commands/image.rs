@@ -38,7 +38,7 @@ enum ImageCommand {
         #[arg(value_name = "IMAGE", required = true)]
         images: Vec<String>,
     },
-    /// Remove images that no container uses and no app needs
+    /// Remove images that no container uses and no app needs, and the build cache
     Prune {
         /// Remove all unused images, not only those without a tag
         #[arg(short, long)]
@@ -165,6 +165,11 @@ async fn prune(all: bool, dry_run: bool, yes: bool, context: &Context) -> CliRes
     context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
     let removed = client.remove_images(&RemoveImages { dry_run: false, ..preview }).await?;
     finish(&removed, context)?;
+    for RemovedImage { host, image, kept, .. } in &removed.images {
+        if let Some(reason) = kept {
+            context.printer.warn(&format!("`{image}` stays on host `{host}`: {reason}"));
+        }
+    }
     Ok(Outcome::Done)
 }
 
@@ -183,8 +188,9 @@ fn finish(removed: &ImagesRemoved, context: &Context) -> Result<(), CliError> {
     } else {
         let gone = removed.images.iter().filter(|image| image.kept.is_none());
         gone.clone().try_for_each(|image| context.printer.data(&line(image)))?;
+        let images = gone.filter(|it| it.image != RemovedImage::BUILD_CACHE);
         let (count, freed) =
-            (show::count(gone.count(), "image"), show::decimal_bytes(freed(removed)));
+            (show::count(images.count(), "image"), show::decimal_bytes(freed(removed)));
         context.printer.say(&format!("{count}, {freed}"));
     }
     warn_unresponsive(&context.printer, &removed.silent);

@@ -2,6 +2,7 @@
 
 pub(super) mod build;
 pub(super) mod buildkit;
+pub(super) mod cache;
 pub(super) mod layers;
 pub(super) mod local;
 pub(super) mod registries;

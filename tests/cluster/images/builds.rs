@@ -178,3 +178,32 @@ fn real_builder_keeps_the_contract() {
     let broken: Vec<String> = broken.map(|(name, error)| format!("{name}: {error}")).collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
+
+#[test]
+fn build_cache_is_removed_with_old_images_and_by_prune() {
+    const FILE: &str = "services: {web: {build: ., command: sleep 9999, stop_signal: SIGKILL}}";
+    let cluster = Cluster::with_images(1, &["busybox:1"]);
+    let folder = cluster.compose("shop", FILE);
+    let shell = |line: &str| cluster.shell("h1", &folder, line).success();
+    // Only the cache has the first stage.
+    let dockerfile = "FROM busybox:1 AS first\nARG N\nRUN head -c 30000000 /dev/urandom >/big\n\
+                      FROM busybox:1\nCOPY --from=first /bin/true /true\n";
+    std::fs::write(folder.join("Dockerfile"), dockerfile).expect("the folder is ours");
+    let has_cache = || {
+        let usage = shell("docker system df -v");
+        usage.split("Build cache usage").nth(1).expect("Docker lists it").contains(" 30MB ")
+    };
+
+    shell("MUSTER build --build-arg N=1");
+    for (option, is_kept) in [("--dry-run", true), ("--yes", false)] {
+        let listed = shell(&format!("MUSTER image prune {option} 2>&1"));
+        let is_right = listed.contains("h1: build cache (3") && has_cache() == is_kept;
+        assert!(is_right, "{listed}\n{}", shell("docker system df -v"));
+    }
+
+    shell("MUSTER build --build-arg N=2");
+    assert!(has_cache());
+    cluster.control(&["stop", "h1", "agent", "TERM"]);
+    cluster.start_agent_with("h1", &["--keep-images", "2s"]);
+    wait_for("the cache is removed", LONG_TIMEOUT, || !has_cache());
+}

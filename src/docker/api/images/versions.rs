@@ -4,29 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
 use bollard::models::ImageInspect;
-use serde_json::json;
 
 use super::{find_by_name, references_by_id};
-use crate::EngineError;
 use crate::api::session::Daemon;
+use crate::{EngineError, ImageConfig};
 use muster_model::{ImageVersion, ImageVersions};
 
-/// Returns the version of an image. Hosts compare it, so the formula must never change.
+/// Returns the version of an image.
 pub(super) fn of(image: &ImageInspect) -> ImageVersion {
-    let created = image.created.as_ref().and_then(|time| time.parse::<jiff::Timestamp>().ok());
-    let created = created.and_then(|time| u64::try_from(time.as_second()).ok());
     let config = image.config.clone().unwrap_or_default();
-    let layers = image.root_fs.clone().and_then(|files| files.layers);
     let check = config.healthcheck.and_then(|check| check.test);
     // Some engines omit empty values.
-    let lists =
-        [layers, config.env, config.entrypoint, config.cmd, check].map(Option::unwrap_or_default);
-    let texts =
-        [config.user, config.working_dir, config.stop_signal].map(Option::unwrap_or_default);
-    let sets = [config.exposed_ports, config.volumes]
-        .map(|all| BTreeSet::from_iter(all.unwrap_or_default()));
-    let labels = BTreeMap::from_iter(config.labels.unwrap_or_default());
-    ImageVersion::new(created.unwrap_or_default(), &json!([lists, texts, sets, labels]).to_string())
+    let config = ImageConfig {
+        created: ImageConfig::seconds(image.created.as_deref()),
+        layers: image.root_fs.clone().and_then(|files| files.layers).unwrap_or_default(),
+        env: config.env.unwrap_or_default(),
+        labels: BTreeMap::from_iter(config.labels.unwrap_or_default()),
+        history: Vec::new(),
+        commands: [config.entrypoint, config.cmd, check].map(Option::unwrap_or_default),
+        texts: [config.user, config.working_dir, config.stop_signal].map(Option::unwrap_or_default),
+        sets: [config.exposed_ports, config.volumes]
+            .map(|all| BTreeSet::from_iter(all.unwrap_or_default())),
+    };
+    config.version()
 }
 
 /// Returns the id, version and references of each complete image. Only inspects new ones.
