@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::listing::{self, Reading};
+use crate::origin::Build;
 use crate::services::{ImageName, Service};
-use crate::store::{self, Check};
-use crate::version::{self, Step};
+use crate::store::{self, Check, Extent, Latest, Listing, Origin};
+use crate::version::{self, Step, Version};
 use muster_logic::state::State;
 use muster_model::{AppName, DOCKER_HUB, UpdateLevel, WallSeconds, registry_of_image};
 
@@ -36,10 +38,14 @@ pub enum Trigger<'a> {
 }
 
 /// A repository to ask about.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Query {
-    /// Its images that run.
-    pub images: Vec<ImageName>,
+    /// Its images that run, each with what to look for if its digest comes from a host.
+    pub images: Vec<(ImageName, Option<Build>)>,
+    /// The digests among them that the registry has given, even if it has deleted them since.
+    pub pulled: BTreeSet<String>,
+    /// Which part of the tag list to read.
+    pub reading: Reading,
     /// Its last check, or an empty one.
     pub last: Check,
 }
@@ -51,8 +57,14 @@ pub struct Answer {
     pub digests: BTreeMap<String, Option<String>>,
     /// Whether it has each digest that runs.
     pub has: BTreeMap<String, bool>,
-    /// All tags, if they were needed.
+    /// The origin of each build.
+    pub origins: BTreeMap<String, Origin>,
+    /// The tags that may be versions of the running ones, if they were listed.
     pub tags: Option<Vec<String>>,
+    /// How far they were listed.
+    pub extent: Extent,
+    /// The digest of `latest`, and the highest of those tags that has it too.
+    pub latest: Option<(String, Option<String>)>,
     /// The error.
     pub problem: Option<String>,
     /// The pause that it asks for.
@@ -88,7 +100,7 @@ pub fn due(
         Trigger::Schedule => reports.then_some(REPORT_INTERVAL),
     };
     let mut by_repository: BTreeMap<&String, Vec<&Service>> = BTreeMap::new();
-    for service in services.iter().filter(|service| service.image.digest.is_some()) {
+    for service in services.iter().filter(|it| it.image.digest.is_some() || it.build.is_some()) {
         by_repository.entry(&service.image.repository).or_default().push(service);
     }
     let paused = paused(state, now);
@@ -97,38 +109,83 @@ pub fn due(
         let interval = users.iter().filter_map(|service| interval(service)).min()?;
         let empty = || Check { repository: repository.clone(), ..Check::default() };
         let last = store::check(state, repository).unwrap_or_else(empty);
-        let mut keys = users.iter().filter_map(|service| service.image.key());
-        let interval = match (&last.problem, keys.all(|key| last.compared.contains_key(&key))) {
+        let is_covered = |it: &&Service| {
+            let tag = &it.image.tag;
+            let is_listed = last.listing.as_ref().is_some_and(|it| it.of.contains(tag))
+                || Version::parse(tag).is_none();
+            it.image.key().is_none_or(|key| last.compared.contains_key(&key) && is_listed)
+                && it.build.as_ref().is_none_or(|build| last.origins.contains_key(&build.key))
+        };
+        let interval = match (&last.problem, users.iter().all(is_covered)) {
             (None, false) => INTERVAL_MIN,
             (problem, _) => {
-                let interval = if problem.is_some() { interval.min(RETRY_DELAY) } else { interval };
+                // A registry denies access to the names of local images, and will do so again.
+                let is_retry =
+                    problem.is_some() && users.iter().any(|it| it.image.digest.is_some());
+                let interval = if is_retry { interval.min(RETRY_DELAY) } else { interval };
                 interval.max(if registry == DOCKER_HUB { HUB_INTERVAL_MIN } else { INTERVAL_MIN })
             }
         };
         // A check from the future means that a clock was wrong.
         let is_due = now.0.abs_diff(last.at.0) >= interval.as_secs() && !paused.contains(registry);
-        is_due.then(|| Query { images: users.iter().map(|it| it.image.clone()).collect(), last })
+        is_due.then(|| Query::new(&users, last, matches!(trigger, Trigger::User(_)), now))
     });
     queries.collect()
 }
 
+/// Returns the tags of those images that need a tag list.
+pub(crate) fn versions_of(images: &[ImageName]) -> BTreeSet<String> {
+    images.iter().map(|it| it.tag.clone()).filter(|tag| Version::parse(tag).is_some()).collect()
+}
+
 impl Query {
+    fn new(users: &[&Service], last: Check, is_for_user: bool, now: WallSeconds) -> Self {
+        let pulled = users.iter().filter(|it| it.is_from_registry);
+        let listing = last.listing.as_ref();
+        Self {
+            images: users.iter().map(|it| (it.image.clone(), it.build.clone())).collect(),
+            pulled: pulled.filter_map(|it| it.image.digest.clone()).collect(),
+            reading: listing.map(|it| Reading::after(it, is_for_user, now)).unwrap_or_default(),
+            last,
+        }
+    }
+
     /// Returns true if the registry is known to have had an image.
     pub fn knows(&self, digest: &str) -> bool {
         let Check { compared, digests, .. } = &self.last;
-        compared.iter().any(|(key, is_known)| *is_known && key.ends_with(digest))
+        self.pulled.contains(digest)
+            || compared.iter().any(|(key, is_known)| *is_known && key.ends_with(digest))
             || digests.values().any(|(known, _)| known == digest)
+    }
+
+    /// Returns the images that have a digest, given the origins of the builds.
+    pub fn resolved(&self, origins: &BTreeMap<String, Origin>) -> Vec<ImageName> {
+        let images = self.images.iter().map(|(image, build)| {
+            match build.as_ref().and_then(|build| origins.get(&build.key)) {
+                Some(Origin::Registry(digest)) => {
+                    ImageName { digest: Some(digest.clone()), ..image.clone() }
+                }
+                Some(Origin::Other(_)) | None => image.clone(),
+            }
+        });
+        images.filter(|image| image.digest.is_some()).collect()
     }
 
     /// Returns the check to store after an answer.
     pub fn record(&self, answer: Answer, now: WallSeconds) -> Check {
         let last = &self.last;
-        let compared = self.images.iter().filter_map(|image| {
+        let origins = self.images.iter().filter_map(|(_, build)| {
+            let key = &build.as_ref()?.key;
+            Some((key.clone(), answer.origins.get(key).or(last.origins.get(key))?.clone()))
+        });
+        let origins = origins.collect();
+        let images = self.resolved(&origins);
+        let compared = images.iter().filter_map(|image| {
             let key = image.key()?;
             let is_known = answer.has.get(image.digest.as_ref()?).or(last.compared.get(&key));
             Some((key, *is_known?))
         });
-        let digests = self.images.iter().filter_map(|ImageName { tag, .. }| {
+        let digests = images.iter().filter_map(|ImageName { tag, .. }| {
             let known = last.digests.get(tag);
             let Some(found) = answer.digests.get(tag) else {
                 return Some((tag.clone(), known?.clone()));
@@ -138,10 +195,41 @@ impl Query {
                 known.filter(|(known, _)| *known == digest).map_or(now, |(_, since)| *since);
             Some((tag.clone(), (digest, since.min(now))))
         });
+        let (mut listing, mut latest) = (last.listing.clone(), last.latest.clone());
+        if let Some(tags) = &answer.tags {
+            let (of, extent) = (versions_of(&images), answer.extent);
+            let started = listing.filter(|_| extent.is_continued).map_or(now, |it| it.started);
+            listing =
+                Some(Listing { at: now, started, tags: listing::keep(&of, tags), of, extent });
+            latest = answer.latest.map(|(digest, version)| {
+                let since = latest.filter(|it| it.digest == digest).map_or(now, |it| it.since);
+                Latest { digest, version, since }
+            });
+        }
         let tags = answer.tags.unwrap_or_else(|| last.versions.keys().cloned().collect());
+        Check {
+            repository: last.repository.clone(),
+            at: now,
+            compared: compared.collect(),
+            digests: digests.collect(),
+            versions: self.newer_versions(&images, &tags, now),
+            listing,
+            latest,
+            origins,
+            problem: answer.problem,
+            retry_at: answer.retry_after.map(|pause| later(now, pause)),
+        }
+    }
+
+    fn newer_versions(
+        &self,
+        images: &[ImageName],
+        tags: &[String],
+        now: WallSeconds,
+    ) -> BTreeMap<String, WallSeconds> {
         let mut ranked = Vec::new();
-        for image in &self.images {
-            let newer = version::newer(&image.tag, &tags);
+        for image in images {
+            let newer = version::newer(&image.tag, tags);
             for step in [Step::Patch, Step::Minor, Step::Major] {
                 let of_step = newer.iter().filter(|(of, _)| *of == step).map(|(_, tag)| *tag);
                 ranked.extend(of_step.take(VERSIONS_MAX).enumerate());
@@ -150,17 +238,9 @@ impl Query {
         ranked.sort_unstable();
         ranked.dedup();
         let versions = ranked.into_iter().take(REPOSITORY_VERSIONS_MAX).map(|(_, tag)| {
-            (tag.clone(), last.versions.get(tag).map_or(now, |since| now.min(*since)))
+            (tag.clone(), self.last.versions.get(tag).map_or(now, |since| now.min(*since)))
         });
-        Check {
-            repository: last.repository.clone(),
-            at: now,
-            compared: compared.collect(),
-            digests: digests.collect(),
-            versions: versions.collect(),
-            problem: answer.problem,
-            retry_at: answer.retry_after.map(|pause| later(now, pause)),
-        }
+        versions.collect()
     }
 }
 

@@ -79,6 +79,11 @@ impl Database {
     }
 }
 
+/// Returns true for an image of PostgreSQL.
+pub(crate) fn is_postgres(image: &ImageName) -> bool {
+    matches!(Database::of(image), Some(Database::Postgres | Database::PostgresExtension))
+}
+
 /// Returns why no policy may replace `image` with the newest image of `tag`.
 pub fn objection(image: &ImageName, tag: &str) -> Option<String> {
     let database = Database::of(image)?;

@@ -6,17 +6,21 @@
 use std::time::Duration;
 
 use crate::checks::later;
-use crate::databases;
 use crate::lineage::{failure, history};
 use crate::services::{ImageName, Service};
 use crate::store::{self, Abandoned, Check, Journal};
-use crate::version::{self, Step};
+use crate::version::{self, Step, Version};
+use crate::{databases, groups, listing};
 use muster_logic::state::State;
 use muster_model::{AppName, UpdateLevel, UpdateWindow, WallSeconds, normal_reference};
 use muster_views::format_age;
 
 /// Number of abandoned images in a journal, so that it fits in a stored object.
 const ABANDONED_MAX: usize = 100;
+/// Time after which a rejected image is examined again, as its tag may have moved.
+pub(crate) const REJECTION_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Number of rejected images of a service after which its older candidates are not examined. Each costs a pull.
+const REJECTIONS_MAX: usize = 8;
 
 /// An image that is newer than that of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,28 +82,103 @@ fn is_same_image(state: &State, service: &Service, other: &ImageName) -> bool {
     service.image == *other || !platforms.is_empty() && platforms.iter().all(is_same_on)
 }
 
-/// Decides about a service. `journal` is the result of [`journal`].
-pub fn decide(state: &State, service: &Service, journal: &Journal, now: WallSeconds) -> Decision {
-    let Some(check) = store::check(state, &service.image.repository) else {
-        return Decision::Nothing;
-    };
+/// Decides about one of the services of an app. `journal` is the result of [`journal`].
+pub fn decide(
+    state: &State,
+    service: &Service,
+    all: &[Service],
+    journal: &Journal,
+    now: WallSeconds,
+) -> Decision {
+    let own = options(state, service, journal, now);
+    let peers = groups::peers(service, all).into_iter().filter(|_| !own.is_empty());
+    let peers: Vec<_> = peers.map(|peer| (peer, options(state, peer, journal, now))).collect();
+    let mut first_objection = None;
+    for (Candidate { image, step, .. }, objection) in own {
+        let waits = |peer: &Service, reason: &str| {
+            format!(
+                "`{}` is waiting for `{}`, which shares its version: {reason}",
+                image.tag, peer.name
+            )
+        };
+        let theirs = peers.iter().filter(|_| step.is_some()).filter_map(|(peer, options)| {
+            let found = counterpart(peer, options, &image.tag)?;
+            Some(found.map(|image| (*peer, image)).map_err(|reason| waits(peer, &reason)))
+        });
+        let theirs = match objection.map_or_else(|| theirs.collect::<Result<Vec<_>, _>>(), Err) {
+            Ok(theirs) => theirs,
+            Err(reason) => {
+                first_objection = first_objection.or(Some(reason));
+                continue;
+            }
+        };
+        let held = theirs
+            .into_iter()
+            .find_map(|(peer, image)| Some(waits(peer, &delay(peer, image, journal, now)?)));
+        return delay(service, &image, journal, now)
+            .or(held)
+            .map_or(Decision::Update(image), Decision::Skip);
+    }
+    first_objection.map_or(Decision::Nothing, Decision::Skip)
+}
+
+/// A candidate within the level of a service, and why it is passed over for an older one.
+type Rated = (Candidate, Option<String>);
+
+/// Returns the candidates within the level of a service, newest first.
+fn options(state: &State, service: &Service, journal: &Journal, now: WallSeconds) -> Vec<Rated> {
+    let check = store::check(state, &service.image.repository).unwrap_or_default();
     let is_covered = |candidate: &Candidate| match candidate.step {
         None => service.level >= UpdateLevel::Digest,
         Some(Step::Patch) => service.level >= UpdateLevel::Patch,
         Some(Step::Minor) => service.level >= UpdateLevel::Minor,
         Some(Step::Major) => false,
     };
-    let mut first_objection = None;
-    for candidate in candidates(state, service, &check).into_iter().filter(is_covered) {
-        match objection(state, service, &candidate, journal, now) {
-            Some(reason) => first_objection = first_objection.or(Some(reason)),
-            None => return schedule(service, candidate.image, journal, now),
-        }
-    }
-    first_objection.map_or(Decision::Nothing, Decision::Skip)
+    let rate = |it: Candidate| {
+        let pre_release =
+            || it.step.and(listing::pre_release(&check, &service.image.tag, &it.image.tag, now));
+        let reason = objection(state, service, &it, journal, now).or_else(pre_release);
+        let reason = reason.or_else(|| rejection(service, &it, journal, now));
+        (it, reason)
+    };
+    candidates(state, service, &check).into_iter().filter(is_covered).map(rate).collect()
 }
 
-/// Returns why a candidate is passed over for an older one.
+/// Returns the image with which a peer follows to the version of `tag`, or why it cannot. `None` if it need not.
+fn counterpart<'o>(
+    peer: &Service,
+    options: &'o [Rated],
+    tag: &str,
+) -> Option<Result<&'o ImageName, String>> {
+    let wanted = Version::parse(tag)?;
+    if Version::parse(&peer.image.tag).is_some_and(|running| !wanted.exceeds(&running)) {
+        return None;
+    }
+    let is_same = |(it, _): &&Rated| {
+        Version::parse(&it.image.tag).is_some_and(|it| it.numbers == wanted.numbers)
+    };
+    Some(match options.iter().filter(is_same).min_by_key(|(_, objection)| objection.is_some()) {
+        Some((candidate, objection)) => objection.clone().map_or(Ok(&candidate.image), Err),
+        None => Err(format!("its level `{}` offers no such version", peer.level.as_str())),
+    })
+}
+
+/// Returns what [`vetting`](crate::vetting) has found wrong with a candidate.
+fn rejection(
+    service: &Service,
+    candidate: &Candidate,
+    journal: &Journal,
+    now: WallSeconds,
+) -> Option<String> {
+    let all = journal.rejected.iter();
+    let mut all = all.filter(|it| it.service == service.name && now < later(it.at, REJECTION_TTL));
+    let n_later = all.clone().filter(|it| candidate.since <= it.at).count();
+    let has_given_up = n_later >= REJECTIONS_MAX && candidate.step.is_some();
+    let found = all.find(|it| it.target == candidate.image || has_given_up)?;
+    Some(format!("{} {}", describe(service, &found.target), found.reason))
+}
+
+/// Returns why a candidate is passed over, as far as its name and the history tell.
 fn objection(
     state: &State,
     service: &Service,
@@ -138,17 +217,20 @@ fn objection(
         .then(|| format!("{} is due in {}", describe(service, image), format_age(ripe.0 - now.0)))
 }
 
-/// Decides whether the time has come for the chosen image.
-fn schedule(service: &Service, image: ImageName, journal: &Journal, now: WallSeconds) -> Decision {
-    let (name, postponed) = (describe(service, &image), journal.postponed.get(&service.name));
-    if let Some(postponed) = postponed.filter(|it| it.target == image && now < it.until) {
-        return Decision::Skip(format!("{name} was skipped: {}", postponed.reason));
+/// Returns why the time has not come for the chosen image.
+fn delay(
+    service: &Service,
+    image: &ImageName,
+    journal: &Journal,
+    now: WallSeconds,
+) -> Option<String> {
+    let (name, postponed) = (describe(service, image), journal.postponed.get(&service.name));
+    if let Some(postponed) = postponed.filter(|it| it.target == *image && now < it.until) {
+        return Some(format!("{name} was skipped: {}", postponed.reason));
     }
     let is_open = |window: &&String| window.parse().is_ok_and(|it: UpdateWindow| it.contains(now));
-    match service.rules.window.as_ref().filter(|window| !is_open(window)) {
-        Some(window) => Decision::Skip(format!("{name} is waiting for the window `{window}`")),
-        None => Decision::Update(image),
-    }
+    let closed = service.rules.window.as_ref().filter(|window| !is_open(window));
+    closed.map(|window| format!("{name} is waiting for the window `{window}`"))
 }
 
 /// Names a newer image for users.
@@ -185,6 +267,9 @@ pub fn journal(state: &State, app: &AppName, services: &[Service]) -> Journal {
         .abandoned
         .sort_by_key(|it| (std::cmp::Reverse(it.at), it.service.clone(), it.image.exact()));
     journal.abandoned.truncate(ABANDONED_MAX);
+    journal.rejected.retain(|rejected| {
+        services.iter().any(|it| it.name == rejected.service && it.image.digest == rejected.from)
+    });
     journal.postponed.retain(|name, postponed| {
         let Some(service) = services.iter().find(|it| it.name == *name) else { return false };
         let check = store::check(state, &service.image.repository).unwrap_or_default();

@@ -1,8 +1,9 @@
-//! Asks registries for digests and tags (OCI Distribution). Manifests are only requested with `HEAD`, which Docker Hub
-//! does not count as a pull. Downloads nothing.
+//! Asks registries for digests and tags (OCI Distribution). Checks request manifests with `HEAD`, which Docker Hub does
+//! not count as a pull. Only an update, or an image of unknown origin, reads a manifest and its configuration.
 
 mod auth;
 mod session;
+mod tags;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,9 +14,11 @@ use futures_util::future::join_all;
 use ipnet::IpNet;
 
 use self::session::Session;
-use crate::checks::{Answer, Query};
-use crate::services::ImageName;
-use crate::version::Version;
+use crate::checks::{Answer, Query, versions_of};
+use crate::origin::Build;
+use crate::services::{ImageName, Service};
+use crate::store::Origin;
+use crate::vetting::{self, Obstacle};
 use muster_docker::dynamic::Engine;
 use muster_docker::{Registries, logins};
 use muster_model::{RegistryLogin, platform_fits, registry_of_image};
@@ -24,6 +27,8 @@ use muster_model::{RegistryLogin, platform_fits, registry_of_image};
 const CERTIFICATES: &str = "/etc/docker/certs.d";
 /// Number of pulls within a registry's rate limit that automatic updates leave to users.
 const PULLS_RESERVED: u64 = 10;
+/// Registries that list tags in the order of their creation, not by name.
+const APPENDING: [&str; 2] = ["ghcr.io", "lscr.io"];
 
 /// Why a registry did not answer a question. Contains nothing of its response body.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,12 +58,18 @@ pub struct Client {
     registries: Registries,
     logins: Vec<RegistryLogin>,
     certificates: PathBuf,
+    appending: Vec<String>,
 }
 
 impl Client {
     /// Creates a client with the engine's settings and the cluster's logins.
     pub fn new(registries: Registries, logins: Vec<RegistryLogin>) -> Self {
-        Self { registries, logins, certificates: CERTIFICATES.into() }
+        Self {
+            registries,
+            logins,
+            certificates: CERTIFICATES.into(),
+            appending: APPENDING.map(str::to_owned).into(),
+        }
     }
 
     /// Answers queries: one request at a time for each registry, and none after it has asked for a pause or failed to
@@ -98,7 +109,14 @@ impl Client {
 
     async fn fill(&self, query: &Query, answer: &mut Answer) -> Result<(), RegistryError> {
         let mut session = self.open(&query.last.repository).await?;
-        for ImageName { tag, digest, .. } in &query.images {
+        for (image, build) in &query.images {
+            if let Some(build) = build.as_ref().filter(|it| !answer.origins.contains_key(&it.key)) {
+                let origin = find_origin(&mut session, query, image, build).await?;
+                answer.origins.insert(build.key.clone(), origin);
+            }
+        }
+        let images = query.resolved(&answer.origins);
+        for ImageName { tag, digest, .. } in &images {
             if !answer.digests.contains_key(tag) {
                 answer.digests.insert(tag.clone(), session.digest(tag).await?);
             }
@@ -108,10 +126,37 @@ impl Client {
             let is_known = answer.digests[tag].as_ref() == Some(digest) || query.knows(digest);
             answer.has.insert(digest.clone(), is_known || session.digest(digest).await?.is_some());
         }
-        if query.images.iter().any(|image| Version::parse(&image.tag).is_some()) {
-            answer.tags = Some(session.tags().await?);
-        }
-        Ok(())
+        let registry = registry_of_image(&query.last.repository);
+        let appends = self.appending.iter().any(|it| it == registry);
+        tags::fill(&mut session, query, &versions_of(&images), appends, answer).await
+    }
+
+    /// Examines the image with this tag and digest, which is about to replace that of a service on a platform.
+    ///
+    /// # Errors
+    ///
+    /// Why it must not be installed.
+    pub async fn vet(
+        &self,
+        service: &Service,
+        tag: &str,
+        digest: &str,
+        platform: &str,
+    ) -> Result<(), Obstacle> {
+        let read = async {
+            let mut session = self.open(&service.image.repository).await?;
+            let old =
+                match service.image.digest.as_ref().filter(|_| vetting::needs_running(service)) {
+                    Some(running) => session.config(running, platform).await?,
+                    None => None,
+                };
+            Ok((old, session.config(digest, platform).await?))
+        };
+        let (old, new) = read.await.map_err(|error: RegistryError| error.to_string())?;
+        let new =
+            new.ok_or_else(|| format!("the registry has no configuration of it for `{platform}`"))?;
+        vetting::objection(service, tag, old.as_ref(), &new)
+            .map_or(Ok(()), |it| Err(Obstacle::Unfit(it)))
     }
 
     /// Returns the digest of an image that is about to be installed on hosts with these platforms.
@@ -166,6 +211,37 @@ impl Client {
         };
         Session::open(repository, login, &self.certificates, is_loopback || is_insecure).await
     }
+}
+
+/// Looks for a build in its registry: by the digests that the cluster has for it, and then under its tag.
+async fn find_origin(
+    session: &mut Session,
+    query: &Query,
+    image: &ImageName,
+    build: &Build,
+) -> Result<Origin, RegistryError> {
+    let last = query.last.origins.get(&build.key);
+    if let Some(found @ Origin::Registry(_)) = last {
+        return Ok(found.clone());
+    }
+    let others = build.digests.iter().filter(|it| image.digest.as_ref() != Some(*it));
+    let digests: Vec<_> = image.digest.iter().chain(others).collect();
+    for digest in digests {
+        if query.knows(digest) || session.digest(digest).await?.is_some() {
+            return Ok(Origin::Registry(digest.clone()));
+        }
+    }
+    let Some(digest) = session.digest(&image.tag).await? else { return Ok(Origin::Other(None)) };
+    let other = Origin::Other(Some(digest.clone()));
+    if last == Some(&other) {
+        return Ok(other);
+    }
+    let config = session.config(&digest, &build.platform).await?;
+    Ok(if config.is_some_and(|it| it.version() == build.version) {
+        Origin::Registry(digest)
+    } else {
+        other
+    })
 }
 
 /// Returns the address of a registry, if its name shows it.

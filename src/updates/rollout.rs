@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::checks::later;
 use crate::lineage::{failure, is_automatic, last_good};
 use crate::policy::{self, Decision};
-use crate::pulled;
 use crate::services::{self, ImageName, Service};
 use crate::source::{copy_image, outdated_host};
-use crate::store::{Journal, Postponed};
+use crate::store::{Journal, Postponed, Rejected};
+use crate::{groups, pulled};
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::protection::{Proposal, Survey};
@@ -26,6 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(3600);
 const TURN_MAX: Duration = Duration::from_secs(10 * 60);
 /// Maximum length of a stored reason in characters.
 const REASON_MAX: usize = 300;
+/// Number of rejected images in a journal, so that it fits in a stored object.
+const REJECTED_MAX: usize = 48;
 
 /// What policies do about an app.
 #[derive(Debug, Clone, PartialEq)]
@@ -54,11 +56,9 @@ impl AppDecisions {
     pub fn of(view: &ClusterView<'_>, app: &AppName, now: WallSeconds) -> Self {
         let services = services::of_app(view.state, app);
         let journal = policy::journal(view.state, app, &services);
-        let decide = |service| {
-            let decision = policy::decide(view.state, &service, &journal, now);
-            (service, decision)
-        };
-        let services = services.into_iter().map(decide).collect();
+        let decide =
+            |it: &Service| (it.clone(), policy::decide(view.state, it, &services, &journal, now));
+        let services = services.iter().map(decide).collect();
         let mut decisions = Self { app: app.clone(), journal, services };
         if let Some(winner) = view.state.winner(app).filter(|_| decisions.due().next().is_some()) {
             decisions.hold_back(view, winner, now);
@@ -86,11 +86,16 @@ impl AppDecisions {
         let watched = self.services.iter().filter(|(service, _)| is_watched(service));
         let watched: Vec<_> =
             watched.map(|(service, decision)| (service.file.clone(), decision.clone())).collect();
+        let all: Vec<_> = self.services.iter().map(|(service, _)| service.clone()).collect();
+        let leaders = self.due().filter(|(it, image)| is_watched(it) && image.tag != it.image.tag);
+        let followers: Vec<_> = leaders.flat_map(|(it, _)| groups::peers(it, &all)).collect();
         for (service, decision) in &mut self.services {
             let Decision::Update(image) = &*decision else { continue };
             let mut peers = watched.iter().filter(|(file, _)| *file == service.file).peekable();
             let is_lone_job = peers.peek().is_none() && winner.jobs.contains_key(&service.name);
-            let is_verified = is_lone_job || peers.any(|(_, theirs)| theirs == decision);
+            let is_verified = is_lone_job
+                || followers.contains(&&*service)
+                || peers.any(|(_, theirs)| theirs == decision);
             let unverified =
                 (!is_verified).then_some("no running replica would show that it works");
             if let Some(reason) = blocker.as_deref().or(unverified) {
@@ -141,6 +146,28 @@ impl AppDecisions {
         let command = format!("{AUTO_UPDATE_COMMAND} {}", changes.join(", "));
         revision.origin.command.clone_from(&command);
         (!changes.is_empty()).then(|| Update { from: winner.id().clone(), revision, command })
+    }
+
+    /// Records that the image that is due for a service is unfit.
+    pub fn reject(
+        &mut self,
+        service: &Service,
+        image: &ImageName,
+        reason: String,
+        now: WallSeconds,
+    ) {
+        self.journal.rejected.retain(|it| now < later(it.at, policy::REJECTION_TTL));
+        if self.journal.rejected.len() >= REJECTED_MAX {
+            return self.postpone(Some(image), &format!("it {reason}"), now);
+        }
+        let (service, from) = (service.name.clone(), service.image.digest.clone());
+        self.journal.rejected.push(Rejected {
+            service,
+            from,
+            target: image.clone(),
+            reason,
+            at: now,
+        });
     }
 
     /// Records that the due updates to `image`, or all of them, could not be started.

@@ -6,10 +6,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::lineage::last_good;
-use crate::store;
+use crate::origin::{self, Build};
+use crate::store::{self, Origin};
+use muster_logic::placement::spare_images::is_built_image;
 use muster_logic::state::State;
 use muster_model::{
-    AppName, ContainerSpec, Intent, ServiceName, StoredKind, UpdateLevel, UpdateRules,
+    AppName, ContainerSpec, Intent, PullPolicy, ServiceName, StoredKind, UpdateLevel, UpdateRules,
     normal_reference, split_tag,
 };
 
@@ -60,12 +62,22 @@ pub struct Service {
     pub app: AppName,
     /// Its name.
     pub name: ServiceName,
-    /// The image that runs. Without a digest, it was built or loaded locally, and no registry is asked about it.
+    /// The image that runs. Without a digest, it is not known to come from a registry.
     pub image: ImageName,
+    /// Whether that digest was given by the registry, not by a host.
+    pub is_from_registry: bool,
+    /// What to look for in the registry otherwise.
+    pub build: Option<Build>,
+    /// When the image was built, in seconds since 1970.
+    pub created: Option<u64>,
     /// The reference in its Compose file.
     pub file: String,
     /// How far it is updated.
     pub level: UpdateLevel,
+    /// Whether its Compose file sets the level.
+    pub has_own_level: bool,
+    /// The label of another tool that turns its updates off.
+    pub opt_out: Option<&'static str>,
     /// Its rules, including inherited ones.
     pub rules: UpdateRules,
     /// The time between checks that its `pull_policy` asks for.
@@ -104,41 +116,43 @@ pub fn of_app(state: &State, app: &AppName) -> Vec<Service> {
     let services = winner.all_deployments().map(|(name, wanted)| {
         let running = &last_good(state, app, name).unwrap_or(wanted).container;
         let mut image = ImageName::of(running);
-        if image.digest.is_none() && running.image_pin().is_none() {
-            image.digest = digest_on_host(state, app, name, &image);
+        let build =
+            origin::build(state, app, name, running).filter(|_| !is_built_image(&running.image));
+        if let Some(build) = &build {
+            let check = store::check(state, &image.repository).unwrap_or_default();
+            image.digest = match check.origins.get(&build.key) {
+                Some(Origin::Registry(digest)) => Some(digest.clone()),
+                Some(Origin::Other(_)) | None => image.digest.or(build.digests.first().cloned()),
+            };
         }
+        let own_level = wanted.auto_update.level;
+        let opt_out = UpdateLevel::opt_out(&wanted.container.labels)
+            .filter(|_| own_level <= Some(UpdateLevel::Off));
         let interval = wanted.container.pull_interval();
         let of_pull_policy = interval.map(|_| UpdateLevel::Digest);
         Service {
             app: app.clone(),
             name: name.clone(),
+            is_from_registry: origin::is_from_registry(running),
+            created: match &build {
+                Some(build) => build.version.created(),
+                None => origin::created(state, &image.exact()),
+            },
+            build: build
+                .filter(|_| image.digest.is_some() || running.pull_policy != PullPolicy::Never),
             image,
             file: running
                 .image_source()
                 .map_or_else(|| normal_reference(&running.image), |it| it.file),
-            level: wanted
-                .auto_update
-                .level
-                .or(defaults.level.max(of_pull_policy))
+            level: own_level
+                .or(defaults.level.max(of_pull_policy).filter(|_| opt_out.is_none()))
                 .unwrap_or_default(),
+            has_own_level: own_level.is_some(),
+            opt_out,
             rules: wanted.auto_update.or(&defaults),
             interval,
             follows_git,
         }
     });
     services.collect()
-}
-
-/// Returns the digest that the host of a service has for its tag. Services from before pins have no other.
-fn digest_on_host(
-    state: &State,
-    app: &AppName,
-    service: &ServiceName,
-    image: &ImageName,
-) -> Option<String> {
-    let host = &state.plan(app)?.of_service(service).first()?.host;
-    let (_, facts) = state.hosts().find(|(id, _)| *id == host)?;
-    let (tag, prefix) = (image.to_string(), format!("{}@", image.repository));
-    let references = facts.image_versions.values().find(|references| references.contains(&tag))?;
-    references.iter().find_map(|reference| reference.strip_prefix(&prefix)).map(str::to_owned)
 }

@@ -1,6 +1,6 @@
 //! What the cluster stores about updates, as objects of the kind `image`. Older versions only forward them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,63 @@ pub struct Check {
     pub digests: BTreeMap<String, (String, WallSeconds)>,
     /// Newer versions, and since when each is known.
     pub versions: BTreeMap<String, WallSeconds>,
+    /// What else is kept of its tag list.
+    pub listing: Option<Listing>,
+    /// What `latest` refers to. Only known while there are newer versions.
+    pub latest: Option<Latest>,
+    /// The origin of images that a host had under a tag, by [`Build::key`](crate::origin::Build::key).
+    pub origins: BTreeMap<String, Origin>,
+}
+
+/// The last reading of a tag list.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Listing {
+    /// Its time.
+    pub at: WallSeconds,
+    /// When the list was last read from its start.
+    pub started: WallSeconds,
+    /// The running tags that it was read for.
+    pub of: BTreeSet<String>,
+    /// The tags that [`listing`](crate::listing) needs besides the newer versions.
+    pub tags: BTreeSet<String>,
+    /// How far it was read.
+    pub extent: Extent,
+}
+
+/// How far a tag list was read.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Extent {
+    /// Whether it is too long to read with every check.
+    pub is_long: bool,
+    /// Whether it was too long to read to its end.
+    pub is_cut: bool,
+    /// Whether only its end was read this time.
+    pub is_continued: bool,
+    /// If the registry appends new tags: a tag to continue after, and the last one, which must then come again.
+    pub cursor: Option<(String, String)>,
+}
+
+/// The image under the tag `latest`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Latest {
+    /// Its digest.
+    pub digest: String,
+    /// The highest version with the same digest.
+    pub version: Option<String>,
+    /// Since when it is known.
+    pub since: WallSeconds,
+}
+
+/// Whether an image on a host is in its registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    /// It has this digest there.
+    Registry(String),
+    /// Its tag had this digest, which is another image, or did not exist.
+    Other(Option<String>),
 }
 
 /// What a policy has to remember about an app for longer than its history does.
@@ -40,6 +97,23 @@ pub struct Journal {
     pub abandoned: Vec<Abandoned>,
     /// Updates that could not be started.
     pub postponed: BTreeMap<ServiceName, Postponed>,
+    /// Newer images that [`vetting`](crate::vetting) has found unfit.
+    pub rejected: Vec<Rejected>,
+}
+
+/// A newer image that must not replace the one of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rejected {
+    /// The service.
+    pub service: ServiceName,
+    /// The digest that it ran.
+    pub from: Option<String>,
+    /// The newer image.
+    pub target: ImageName,
+    /// What is wrong with it, as a predicate.
+    pub reason: String,
+    /// When that was found.
+    pub at: WallSeconds,
 }
 
 /// An image that a service had in an earlier revision.

@@ -1,5 +1,7 @@
 //! Policies on a small cluster: what they install, what holds them back, and how they combine with users' commands.
 
+mod guards;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -51,7 +53,6 @@ impl World {
     ) -> Self {
         let mut web = deployment(image, 1);
         web.auto_update.level = Some(level);
-        let tag = ImageName::of(&web.container).tag;
         let mut file = vec![("web", web)];
         change(&mut file);
         let mut world = Self {
@@ -60,7 +61,9 @@ impl World {
             file,
             now: WallSeconds(DAY),
         };
-        world.publish(&[&tag]);
+        let tags =
+            Vec::from_iter(world.file.iter().map(|(_, it)| ImageName::of(&it.container).tag));
+        world.publish(&Vec::from_iter(tags.iter().map(String::as_str)));
         world.up();
         world
     }
@@ -149,7 +152,7 @@ impl World {
     fn check(&mut self, change: impl Fn(&mut Answer)) {
         self.now.0 += 600;
         for query in self.due(Trigger::User(&BTreeSet::new())) {
-            let images = || query.images.iter();
+            let images = || query.images.iter().map(|(image, _)| image);
             let mut answer = Answer {
                 digests: images()
                     .map(|it| (it.tag.clone(), self.registry.get(&it.tag).cloned()))
@@ -449,10 +452,10 @@ fn migrations_go_along_with_their_service() {
     let mut world = World::with("app:1.0.0", UpdateLevel::Patch, |file| {
         let once = Deployment { life: Life::OneShot, ..file[0].1.clone() };
         let mut other = once.clone();
-        other.container.image = "tool:1.0.0".to_owned();
+        other.container.image = "tool:1.1.0".to_owned();
         file.extend([("migrate", once), ("other", other)]);
     });
-    world.publish(&["1.0.1"]);
+    world.publish(&["1.0.1", "1.1.1"]);
     assert_eq!(world.round(), "auto-update migrate 1.0.0 -> 1.0.1, web 1.0.0 -> 1.0.1");
 }
 

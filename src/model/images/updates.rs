@@ -2,6 +2,7 @@
 //!
 //! Like a [pin](crate::ImagePin), the source of an image is a label, so older agents can still edit the revision.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -17,6 +18,15 @@ pub const PULL_INTERVAL_LABEL: &str = "muster.pull-interval";
 pub const AUTO_UPDATE_COMMAND: &str = "auto-update";
 /// Maximum of [`UpdateRules::after_seconds`].
 pub const UPDATE_DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Labels that exempt a container from Watchtower, Diun or WUD, each with the value that does so.
+const OPT_OUT_LABELS: [(&str, bool); 5] = [
+    ("com.centurylinklabs.watchtower.enable", false),
+    ("com.centurylinklabs.watchtower.monitor-only", true),
+    ("com.centurylinklabs.watchtower.no-pull", true),
+    ("diun.enable", false),
+    ("wud.watch", false),
+];
 
 /// How far a policy updates an image. Each level includes the lower ones.
 #[derive(
@@ -47,6 +57,16 @@ impl UpdateLevel {
     /// Returns its name.
     pub fn as_str(self) -> &'static str {
         Self::ALL[self as usize].0
+    }
+
+    /// Returns the label that turns off the updates of another tool, and so counts as [`Self::Off`].
+    pub fn opt_out(labels: &BTreeMap<String, String>) -> Option<&'static str> {
+        let found = OPT_OUT_LABELS.into_iter().find(|(name, opts_out)| {
+            // The spellings of Go's `ParseBool`.
+            let words = if *opts_out { ["true", "t", "1"] } else { ["false", "f", "0"] };
+            labels.get(*name).is_some_and(|it| words.contains(&it.trim().to_lowercase().as_str()))
+        });
+        found.map(|(name, _)| name)
     }
 }
 

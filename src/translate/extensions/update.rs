@@ -39,7 +39,12 @@ fields! {
 /// Returns the rules of the service in scope, including those that it inherits from its app.
 pub(crate) fn convert(scope: &mut Scope<'_>) -> UpdateRules {
     let of_app = scope.project.extensions.get(KEY).and_then(|value| FORMAT.parse(KEY, value).0);
-    FORMAT.of_service(KEY, scope).unwrap_or_default().or(&of_app.unwrap_or_default())
+    let mut of_app = of_app.unwrap_or_default();
+    // Without a level in the file, the agent finds the label by itself.
+    if UpdateLevel::opt_out(&scope.service.labels).is_some() {
+        of_app.level = of_app.level.and(Some(UpdateLevel::Off));
+    }
+    FORMAT.of_service(KEY, scope).unwrap_or_default().or(&of_app)
 }
 
 /// Checks the rules of the app.

@@ -12,11 +12,16 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Deserialize;
+use serde_json::Value;
 use url::Url;
 
 use super::RegistryError;
 use super::auth::{Challenge, basic, token_parameters};
-use muster_model::{DOCKER_HUB, RegistryLogin, full_reference, registry_of_image, split_tag};
+use muster_docker::ImageConfig;
+use muster_model::{
+    DOCKER_HUB, RegistryLogin, full_reference, platform_fits, registry_of_image, sha256_hex,
+    split_tag,
+};
 use muster_runtime::http_client::{self, HttpClient, TlsPolicy, parse_retry_after};
 use muster_runtime::telemetry::chain;
 
@@ -25,14 +30,10 @@ const HUB_HOST: &str = "registry-1.docker.io";
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
     application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json";
+const DIGEST_HEADER: &str = "docker-content-digest";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a response in bytes. Some registries list all tags at once.
 const RESPONSE_MAX: usize = 16 << 20;
-/// Number of tags per page, which is the most that common registries allow.
-const PAGE_SIZE: usize = 1000;
-/// Limits for the tag list of a repository. The largest public ones have tens of thousands.
-const PAGES_MAX: usize = 200;
-const TAGS_MAX: usize = 200_000;
 const REDIRECTS_MAX: usize = 4;
 /// Pause after status 429 without `Retry-After`.
 const PAUSE_DEFAULT: Duration = Duration::from_secs(3600);
@@ -46,10 +47,10 @@ pub(super) struct Session {
     /// Ends with `/v2/PATH/`.
     base: Url,
     login: Option<RegistryLogin>,
-    /// The system's root certificates may be missing on a host with only a local registry.
-    https: Result<HttpClient<Full<Bytes>>, String>,
-    /// For hosts other than the registry, which its own CA does not vouch for.
-    public: Result<HttpClient<Full<Bytes>>, String>,
+    /// Trusts the registry's own CAs, if it has any. They do not vouch for other hosts.
+    private: Option<HttpClient<Full<Bytes>>>,
+    /// Trusts the system's root certificates, which may be missing on a host with only a local registry.
+    pub(super) public: Result<HttpClient<Full<Bytes>>, String>,
     /// `None` unless the registry is insecure.
     http: Option<HttpClient<Full<Bytes>>>,
     authorization: Option<String>,
@@ -88,7 +89,7 @@ impl Session {
         let client = |tls| http_client::new(tls).map_err(|error| chain(&error));
         let roots = own_roots(&certificates.join(&registry)).await;
         let public = client(TlsPolicy::SystemRoots);
-        let https = if roots.is_empty() { public.clone() } else { client(TlsPolicy::Roots(roots)) };
+        let private = (!roots.is_empty()).then(|| client(TlsPolicy::Roots(roots)).ok()).flatten();
         let http = is_insecure.then(|| client(TlsPolicy::Plain).ok()).flatten();
         let (authorization, has_responded, pulls_left) = (None, false, None);
         Ok(Self {
@@ -96,7 +97,7 @@ impl Session {
             path,
             base,
             login,
-            https,
+            private,
             public,
             http,
             authorization,
@@ -113,48 +114,88 @@ impl Session {
         if !is_name(reference, "._-:") {
             return Ok(None);
         }
-        let response = self.request(Method::HEAD, &format!("manifests/{reference}")).await?;
+        let path = format!("manifests/{reference}");
+        let mut response = self.request(Method::HEAD, &path).await?;
+        let is_get = response.status() != StatusCode::NOT_FOUND
+            && header(&response, DIGEST_HEADER).is_none();
+        // Some registries and proxies refuse `HEAD`, or omit the header.
+        if is_get {
+            response = self.request(Method::GET, &path).await?;
+        }
         if response.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         // Such as `76;w=21600`.
         let left = header(&response, "ratelimit-remaining").and_then(|it| it.split(';').next());
         self.pulls_left = left.and_then(|left| left.trim().parse().ok());
-        let digest = header(&response, "docker-content-digest").filter(|digest| {
+        let digest = header(&response, DIGEST_HEADER).filter(|digest| {
             let hex = digest.strip_prefix("sha256:").unwrap_or_default();
             hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())
         });
-        digest
-            .map(|digest| Some(digest.to_owned()))
-            .ok_or_else(|| self.unexpected("sent no digest"))
+        let is_manifest = || {
+            serde_json::from_slice(response.body()).is_ok_and(|it: Value| it["schemaVersion"] == 2)
+        };
+        let computed = || is_manifest().then(|| digest_of(response.body()));
+        let digest = digest.map(str::to_owned).or_else(computed);
+        digest.map(Some).ok_or_else(|| self.unexpected("sent no digest"))
     }
 
-    /// Returns all tags of the repository.
-    pub(super) async fn tags(&mut self) -> Result<Vec<String>, RegistryError> {
-        let (mut tags, mut query) = (Vec::new(), format!("n={PAGE_SIZE}"));
-        for _ in 0..PAGES_MAX {
-            let response = self.request(Method::GET, &format!("tags/list?{query}")).await?;
-            if response.status() == StatusCode::NOT_FOUND {
-                return Ok(tags);
-            }
-            let page: TagPage = serde_json::from_slice(response.body())
-                .map_err(|_| self.unexpected("sent an invalid list of tags"))?;
-            let is_tag = |tag: &String| tag.len() <= 128 && is_name(tag, "._-");
-            tags.extend(page.tags.into_iter().flatten().filter(is_tag));
-            // Only the query is taken from the link, so that it cannot lead elsewhere.
-            let links = header(&response, "link").unwrap_or_default().split('<');
-            let next =
-                links.filter_map(|link| link.split_once('>')).find(|(_, rel)| rel.contains("next"));
-            match next.and_then(|(url, _)| url.split_once('?')) {
-                None => return Ok(tags),
-                Some(_) if tags.len() > TAGS_MAX => break,
-                Some((_, next)) => query = next.to_owned(),
-            }
+    /// Returns the configuration of the image with this digest for a platform, if the registry has it.
+    pub(super) async fn config(
+        &mut self,
+        digest: &str,
+        platform: &str,
+    ) -> Result<Option<ImageConfig>, RegistryError> {
+        let mut manifest = self.document("manifests", digest).await?;
+        if let Some(all) = manifest["manifests"].as_array() {
+            let fits = |entry: &&Value| {
+                let parts =
+                    ["os", "architecture", "variant"].map(|key| entry["platform"][key].as_str());
+                let offered = Vec::from_iter(parts.into_iter().flatten()).join("/");
+                offered.is_empty() || platform_fits(platform, &offered)
+            };
+            let entry = all.iter().find(fits).and_then(|entry| entry["digest"].as_str());
+            manifest = self.document("manifests", entry.unwrap_or_default()).await?;
         }
-        Err(self.unexpected("lists too many tags"))
+        let blob = manifest["config"]["digest"].as_str().unwrap_or_default();
+        let config = self.document("blobs", blob).await?;
+        Ok(config.is_object().then(|| ImageConfig::from_json(&config)))
     }
 
-    /// Returns a response with a success or with status 404. Authenticates if the registry asks for that.
+    /// Returns the manifest or blob with a digest as JSON, or `null` if the registry does not have it.
+    async fn document(&mut self, kind: &str, digest: &str) -> Result<Value, RegistryError> {
+        if !is_name(digest, ":") {
+            return Ok(Value::Null);
+        }
+        let response = self.request(Method::GET, &format!("{kind}/{digest}")).await?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(Value::Null);
+        }
+        serde_json::from_slice(response.body())
+            .map_err(|_| self.unexpected("sent an invalid image"))
+    }
+
+    /// Returns a page of the tag list, and the query for the next one.
+    pub(super) async fn tags(
+        &mut self,
+        query: &str,
+    ) -> Result<(Vec<String>, Option<String>), RegistryError> {
+        let response = self.request(Method::GET, &format!("tags/list?{query}")).await?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok((Vec::new(), None));
+        }
+        let page: TagPage = serde_json::from_slice(response.body())
+            .map_err(|_| self.unexpected("sent an invalid list of tags"))?;
+        let is_tag = |tag: &String| tag.len() <= 128 && is_name(tag, "._-");
+        // Only the query is taken from the link, so that it cannot lead elsewhere.
+        let links = header(&response, "link").unwrap_or_default().split('<');
+        let next =
+            links.filter_map(|link| link.split_once('>')).find(|(_, rel)| rel.contains("next"));
+        let next = next.and_then(|(url, _)| Some(url.split_once('?')?.1.to_owned()));
+        Ok((page.tags.into_iter().flatten().filter(is_tag).collect(), next))
+    }
+
+    /// Returns a response with a success, status 404, or 405 to `HEAD`. Authenticates if the registry asks for that.
     async fn request(
         &mut self,
         method: Method,
@@ -174,7 +215,9 @@ impl Session {
             self.authorization = Some(self.authorize(challenge).await?);
             (response, _) = self.follow(&method, path).await?;
         }
-        if response.status() != StatusCode::NOT_FOUND {
+        let refuses_head =
+            method == Method::HEAD && response.status() == StatusCode::METHOD_NOT_ALLOWED;
+        if response.status() != StatusCode::NOT_FOUND && !refuses_head {
             self.check_status(&response)?;
         }
         Ok(response)
@@ -232,12 +275,13 @@ impl Session {
         let is_own_host = url.host() == self.base.host();
         let unreachable =
             |cause| RegistryError::Unreachable { registry: self.registry.clone(), cause };
-        let client = match (url.scheme(), &self.http) {
-            ("https", _) => {
-                let client = if is_own_host { &self.https } else { &self.public };
-                client.as_ref().map_err(|cause| unreachable(cause.clone()))?
-            }
-            ("http", Some(client)) if is_own_host => client,
+        let (client, fallback) = match (url.scheme(), &self.http) {
+            ("https", _) => match self.private.as_ref().filter(|_| is_own_host) {
+                // Docker adds the registry's CAs to the system's.
+                Some(private) => (private, self.public.as_ref().ok()),
+                None => (self.public.as_ref().map_err(|cause| unreachable(cause.clone()))?, None),
+            },
+            ("http", Some(client)) if is_own_host => (client, None),
             (_, _) => return Err(self.unexpected("referred to a server without HTTPS")),
         };
         let mut request = Request::builder()
@@ -245,7 +289,11 @@ impl Session {
             .uri(url.as_str())
             .header(
                 ACCEPT,
-                if method == Method::HEAD { MANIFEST_TYPES } else { "application/json" },
+                if url.path().rsplit('/').nth(1) == Some("manifests") {
+                    MANIFEST_TYPES
+                } else {
+                    "application/json"
+                },
             )
             .header(USER_AGENT, concat!("muster/", env!("CARGO_PKG_VERSION")));
         if let Some(authorization) = authorization {
@@ -257,8 +305,11 @@ impl Session {
         let request = request.body(Full::from(form.unwrap_or_default()));
         let request = request.map_err(|_| self.unexpected("sent an invalid token or address"))?;
         let exchange = async {
-            let (head, body) =
-                client.request(request).await.map_err(|error| chain(&error))?.into_parts();
+            let result = match (client.request(request.clone()).await, fallback) {
+                (Err(error), Some(other)) if error.is_connect() => other.request(request).await,
+                (result, _) => result,
+            };
+            let (head, body) = result.map_err(|error| chain(&error))?.into_parts();
             let body = Limited::new(body, RESPONSE_MAX)
                 .collect()
                 .await
@@ -290,6 +341,10 @@ impl Session {
     fn unexpected(&self, what: &str) -> RegistryError {
         RegistryError::Unexpected(self.registry.clone(), what.to_owned())
     }
+}
+
+fn digest_of(content: &[u8]) -> String {
+    format!("sha256:{}", sha256_hex(content))
 }
 
 fn header<'r>(response: &'r Response<Bytes>, name: &str) -> Option<&'r str> {

@@ -1,5 +1,7 @@
 //! The client against Debian's `docker-registry` on loopback, and against a stub for what that one never does.
 
+mod lists;
+
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -125,7 +127,7 @@ fn query(repository: &str, images: &[(&str, &str)]) -> Query {
         digest: Some((*digest).to_owned()),
     };
     let last = Check { repository: repository.to_owned(), ..Check::default() };
-    Query { images: images.iter().map(image).collect(), last }
+    Query { images: images.iter().map(|it| (image(it), None)).collect(), last, ..Query::default() }
 }
 
 fn digest(digit: &str) -> String {
@@ -223,7 +225,8 @@ async fn one_token_serves_all_pages() {
         "GET /v2/web/tags/list?n=1000 Bearer abc",
         "GET /v2/web/tags/list?last=2&n=2 Bearer abc",
     ];
-    assert_eq!(*requests.lock().unwrap(), expected);
+    assert_eq!(requests.lock().unwrap()[..expected.len()], expected);
+    assert_eq!(requests.lock().unwrap().iter().filter(|it| it.contains("/token")).count(), 1);
 }
 
 #[tokio::test]
@@ -268,7 +271,8 @@ async fn update_needs_the_same_digest_spare_pulls_and_the_platform() {
         ("scarce", "1", "linux/amd64", Err("the registry's rate limit only allows 3 more pulls")),
         ("web", "1", "linux/arm64", Err("it is not available for `linux/arm64`")),
     ] {
-        let image = query(&format!("{address}/{name}"), &[("1", &digest(digit))]).images.remove(0);
+        let image =
+            query(&format!("{address}/{name}"), &[("1", &digest(digit))]).images.remove(0).0;
         let result = client.confirm(&engine, &image, &[platform.to_owned()]).await;
         assert_eq!(result, expected.map_err(str::to_owned));
     }

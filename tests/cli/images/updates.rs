@@ -30,8 +30,10 @@ impl Registry {
             std::future::ready(
                 match tags.iter().find(|(tag, digest)| name == *tag || name == *digest) {
                     Some((_, digest)) => {
-                        [("docker-content-digest", digest.clone())].into_response()
+                        let manifest = r#"{"config": {"digest": "sha256:0"}}"#;
+                        ([("docker-content-digest", digest.clone())], manifest).into_response()
                     }
+                    None if name == "sha256:0" => "{}".into_response(),
                     None if name == "list" => {
                         json!({"tags": Vec::from_iter(tags.keys())}).to_string().into_response()
                     }
@@ -188,6 +190,7 @@ fn unreachable_registry_is_an_error() {
             output.code != 0 && output.stderr.contains("cannot reach registry `127.0.0.1:5000`"),
             "{output:?}"
         );
+        assert!(output.stderr.contains("1 service: 1 unknown"), "{output:?}");
     });
 }
 

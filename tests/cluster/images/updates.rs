@@ -18,6 +18,7 @@ services:
     deploy: { update_config: { monitor: 2s } }
   db:
     image: postgres:15
+    pull_policy: never
     environment: [POSTGRES_HOST_AUTH_METHOD=trust]
     healthcheck: { test: pg_isready -h 127.0.0.1, interval: 1s, retries: 60 }
     volumes: [data:/var/lib/postgresql/data]
@@ -97,4 +98,96 @@ fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
     assert!(alerts.contains("shop/web:1.1.0` was rolled back"), "{alerts}");
     shell("MUSTER up --wait");
     assert_eq!(version(), "1.0.1\n", "the file neither downgrades nor retries");
+}
+
+/// Services with tags of many kinds. `loaded` never had a digest on any host, and `mine` was never pushed.
+const MEDIA: &str = "x-update: minor
+x-common: &common { pull_policy: every_3s, stop_signal: SIGKILL, deploy: { update_config: { monitor: 1ms } } }
+services:
+  book: { <<: *common, image: '127.0.0.1:5000/book:4.5.5-ls239' }
+  db:
+    <<: *common
+    image: 127.0.0.1:5000/db:1.0.0
+    labels: { com.centurylinklabs.watchtower.enable: 'false' }
+  indexer: { <<: *common, image: '127.0.0.1:5000/indexer:1.2.2' }
+  loaded: { <<: *common, image: '127.0.0.1:5000/loaded:2.0.0' }
+  mine: { <<: *common, image: '127.0.0.1:5000/mine:3.0.0' }
+  postgres: { <<: *common, image: '127.0.0.1:5000/postgres:16.3' }
+  server: { <<: *common, image: '127.0.0.1:5000/server:${VERSION:-v1.1.0}' }
+  worker: { <<: *common, image: '127.0.0.1:5000/worker:${VERSION:-v1.1.0}' }
+";
+
+#[test]
+fn policy_installs_only_what_is_newer_fit_and_complete() {
+    let cluster = Cluster::form(2);
+    let folder = with_registry(&cluster);
+    let shell = |line: &str| cluster.shell("h1", &folder, line).success();
+    cluster.load("h1", &["busybox:1"]);
+    shell(&format!("echo open sesame | MUSTER {LOGIN}"));
+    shell(&format!(
+        "echo open sesame | docker --config docker login -u anna --password-stdin {REGISTRY}"
+    ));
+    let build = |image: &str, variable: &str| {
+        // Without a step that runs, BuildKit keeps the time of the base image.
+        let settings = "RUN true\nEXPOSE 80\nLABEL a=b\nWORKDIR /tmp\nCMD sleep 100000";
+        fs::write(
+            folder.join("Dockerfile"),
+            format!("FROM busybox:1\nENV {variable}\n{settings}\n"),
+        )
+        .expect("the folder is ours");
+        shell(&format!("docker build -qt {REGISTRY}/{image} - <Dockerfile"));
+    };
+    let push = |image: &str| {
+        shell(&format!(
+            "docker --config docker push -q {REGISTRY}/{image} && docker rmi {REGISTRY}/{image}"
+        ))
+    };
+    let publish = |images: &str, variable: &str| {
+        let first = images.split(' ').next().unwrap_or_default();
+        build(first, variable);
+        for image in images.rsplit(' ') {
+            shell(&format!("docker tag {REGISTRY}/{first} {REGISTRY}/{image}"));
+            push(image);
+        }
+    };
+    publish("indexer:1.8.1259 mine:3.0.0", "AGE=oldest");
+    // Build times are compared in whole seconds.
+    let second = shell("date +%s");
+    wait_for("the next second", LONG_TIMEOUT, || shell("date +%s") != second);
+    build("mine:3.0.0", "AGE=mine");
+    build("loaded:2.0.0", "AGE=loaded");
+    shell(&format!("docker save -o loaded.tar {REGISTRY}/loaded:2.0.0"));
+    push("loaded:2.0.0");
+    shell("docker load -i loaded.tar");
+    let running =
+        "book:4.5.5-ls239 db:1.0.0 indexer:1.2.2 postgres:16.3 server:v1.1.0 worker:v1.1.0";
+    publish(running, "PG_VERSION=16.3-1.pgdg120+1");
+    fs::write(folder.join("compose.yaml"), MEDIA).expect("the folder is ours");
+    shell("MUSTER up --wait");
+    let newer = "book:4.5.6-ls244 db:1.0.1 loaded:2.0.1 mine:3.0.1 postgres:16.10 server:v1.1.1";
+    publish(newer, "PG_VERSION=16.10-1.pgdg13+1");
+    // Only a user asks about a service without a policy.
+    shell("MUSTER image outdated");
+
+    let await_rows = |rows: &[[&str; 2]]| {
+        for [image, status] in rows {
+            wait_for(&format!("{image} has the status `{status}`"), LONG_TIMEOUT, || {
+                let listed = shell("MUSTER image outdated --all --cached");
+                listed.lines().any(|line| line.contains(image) && line.ends_with(status))
+            });
+        }
+    };
+    await_rows(&[
+        ["book:4.5.6-ls244", " -"],
+        ["loaded:2.0.1", " -"],
+        ["db:1.0.0", "watchtower.enable` turns updates off"],
+        ["indexer:1.2.2", "`1.8.1259` was built before the image that runs"],
+        ["mine:3.0.0", "switch to the registry's image with this tag"],
+        ["postgres:16.3", "use a tag that names the system"],
+        ["server:v1.1.0", "offers no such version"],
+    ]);
+    publish("worker:v1.1.1", "AGE=newest");
+    await_rows(&[["server:v1.1.1", " -"], ["worker:v1.1.1", " -"]]);
+    let history = shell("MUSTER history --json");
+    assert!(history.contains("server v1.1.0 -> v1.1.1, worker v1.1.0 -> v1.1.1"), "{history}");
 }

@@ -20,6 +20,7 @@ use muster_model::{
 use muster_monitoring::alerts::send;
 use muster_updates::rollout::{AppDecisions, Update};
 use muster_updates::store::{self, Reported};
+use muster_updates::vetting::Obstacle;
 use muster_updates::{checks, policy, report, services};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -142,20 +143,20 @@ impl Updater<'_> {
         for (service, image) in due {
             let now = core.now().wall;
             let registry = registry_of_image(&image.repository).to_owned();
+            let asked = service.clone();
             let look = move |core: &Core| {
                 let is_paused = checks::paused(core.state(), now).contains(&registry);
-                (
-                    is_paused,
-                    policy::platforms(core.state(), &service),
-                    core.facts().platform.clone(),
-                )
+                (is_paused, policy::platforms(core.state(), &asked), core.facts().platform.clone())
             };
             let (is_paused, platforms, own) = core.query(look).await?;
             let pull = async {
                 if is_paused {
-                    return Err("its registry has asked for a pause".to_owned());
+                    return Err("its registry has asked for a pause".to_owned().into());
                 }
                 let digest = client.confirm(&*self.cluster.engine, &image, &platforms).await?;
+                client
+                    .vet(&service, &image.tag, &digest, platforms.first().unwrap_or(&own))
+                    .await?;
                 // A registry that fails now must not count against the version. Other hosts copy it from here.
                 if platforms.contains(&own) {
                     self.cluster
@@ -166,7 +167,12 @@ impl Updater<'_> {
             };
             match pull.await {
                 Ok(digest) => _ = digests.insert(image.exact(), digest),
-                Err(reason) => {
+                Err(Obstacle::Unfit(reason)) => {
+                    tracing::info!(app = %decisions.app, %image, reason, "passing over a newer image");
+                    decisions.reject(&service, &image, reason, core.now().wall);
+                    return self.save_journal(&decisions).await;
+                }
+                Err(Obstacle::Unavailable(reason)) => {
                     tracing::warn!(app = %decisions.app, %image, reason, "cannot pull a newer image");
                     decisions.postpone(Some(&image), &reason, core.now().wall);
                     return self.save_journal(&decisions).await;

@@ -8,9 +8,15 @@ use crate::ui::show::{self, Column};
 use muster_api::{ApiError, CheckImages, ServiceImage};
 use muster_model::AppName;
 
+const OUTDATED: &str = "outdated";
+const UP_TO_DATE: &str = "up to date";
+const UNKNOWN: &str = "unknown";
+const LOCAL: &str = "built or loaded locally";
+const UNCHECKED: &str = "not checked";
+
 /// List services for which a registry has a newer image
 ///
-/// Asks the registries for a new digest of each tag, and for newer versions with the same suffix. Pulls nothing.
+/// Asks the registries for a new digest of each tag, and for newer versions of the same variant. Pulls nothing.
 #[derive(Debug, clap::Args)]
 pub(super) struct OutdatedArgs {
     /// Also list the other services
@@ -44,7 +50,7 @@ pub(super) async fn run(args: OutdatedArgs, context: &Context) -> CliResult {
     services.retain(|it| apps.is_empty() || apps.contains(&it.app));
     let problems: BTreeSet<String> = services.iter().filter_map(|it| it.problem.clone()).collect();
     let summary = summary(&services);
-    services.retain(|it| args.all || !it.newer().is_empty());
+    services.retain(|it| args.all || [OUTDATED, UNKNOWN].contains(&finding(it)));
     if context.json || !services.is_empty() {
         let columns = ["SERVICE", "IMAGE", "NEWER", "POLICY", "STATUS"].map(Column::new);
         context.print_list(&services, |it| &it.image, &columns, row)?;
@@ -59,21 +65,27 @@ pub(super) async fn run(args: OutdatedArgs, context: &Context) -> CliResult {
 }
 
 fn row(it: &ServiceImage) -> Vec<String> {
-    let unchecked = it.checked.is_none().then_some("not checked");
+    let unchecked = it.checked.is_none().then_some(UNCHECKED);
     let status = it.status.as_deref().or(unchecked).unwrap_or_default();
     let (name, newer) =
         (format!("{}/{}", it.app, it.service), show::or_dash(&it.newer().join(", ")));
     vec![name, it.image.clone(), newer, it.level.as_str().to_owned(), show::or_dash(status)]
 }
 
+/// Classifies a service. Without a newer image, a status says why that is not certain.
+fn finding(it: &ServiceImage) -> &'static str {
+    match () {
+        () if !it.newer().is_empty() => OUTDATED,
+        () if it.digest.is_none() => LOCAL,
+        () if it.status.is_some() || it.problem.is_some() => UNKNOWN,
+        () if it.checked.is_none() => UNCHECKED,
+        () => UP_TO_DATE,
+    }
+}
+
 fn summary(services: &[ServiceImage]) -> String {
-    let count = |is_it: fn(&&ServiceImage) -> bool| services.iter().filter(is_it).count();
-    let counts = [
-        (count(|it| !it.newer().is_empty()), "outdated"),
-        (count(|it| it.checked.is_some() && it.newer().is_empty()), "up to date"),
-        (count(|it| it.digest.is_none()), "built or loaded locally"),
-        (count(|it| it.digest.is_some() && it.checked.is_none()), "not checked"),
-    ];
+    let count = |text| (services.iter().filter(|it| finding(it) == text).count(), text);
+    let counts = [OUTDATED, UP_TO_DATE, UNKNOWN, LOCAL, UNCHECKED].map(count);
     let parts = counts.iter().filter(|(n, _)| *n > 0).map(|(n, text)| format!("{n} {text}"));
     match services.len() {
         0 => "no app is running".to_owned(),

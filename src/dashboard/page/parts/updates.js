@@ -19,7 +19,7 @@ function newer({ newer_digest: digest, patch, minor, major }) {
 const COLUMNS = {
   Service: ({ app, service }) => html`<a href=${href("apps", app)}>${app}/${service}</a>`,
   Image: ({ image }) => html`<code>${image}</code>`,
-  Newer: (one) => newer(one).join(", "),
+  Newer: (one) => newer(one).join(", ") || "unknown",
   Policy: ({ level, status }) => html`<${Badge} tone=${level === "off" ? "idle" : "good"} label=${level} />
     ${status && html`<p class="hint"><${Text} text=${status} /></p>`}`,
   Checked: ({ checked }) => html`<${Time} at=${checked} />`,
@@ -33,7 +33,7 @@ function Outdated({ me, services }) {
     : html`<a class="button" aria-label="Edit ${app}" href=${href("deploy", app)}>Edit</a>`);
   const problems = new Set(services.map((one) => one.problem).filter(Boolean));
   const unchecked = services.filter((one) => one.digest && !one.checked).length;
-  const rows = services.filter((one) => newer(one).length);
+  const rows = services.filter((one) => newer(one).length || (one.digest && one.checked && one.status));
   const gap = unchecked > 0 && `${count(unchecked, "service")} ${unchecked === 1 ? "has" : "have"} not been checked.`;
   return html`${[...problems].map((text) => html`<${Notice} tone="warn" text=${text} />`)}
     <${Table} label="Newer images" columns=${{ ...COLUMNS, Actions: deploys(me) && action }} rows=${rows} rowKey=${(one) => `${one.app}/${one.service}`}
