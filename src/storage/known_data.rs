@@ -131,6 +131,16 @@ impl KnownData {
         Ok(())
     }
 
+    /// Returns the disk that would hold a new volume, if this host has volumes on it and it is not mounted. Blocks.
+    pub(crate) fn unmounted_volume_disk(&self) -> io::Result<Option<String>> {
+        let folder_of = |(name, entry): (&String, &Entry)| {
+            let path = entry.identity.as_ref()?.path.to_str()?;
+            Some(path.strip_suffix(&format!("/{name}/_data"))?.to_owned())
+        };
+        let folders = BTreeSet::from_iter(lock(&self.entries).iter().filter_map(folder_of));
+        folders.iter().find_map(|folder| self.unmounted_disk(folder).transpose()).transpose()
+    }
+
     /// Returns the disk that would hold a path, if this host has data on it and it is not mounted. Blocks.
     pub(crate) fn unmounted_disk(&self, path: &str) -> io::Result<Option<String>> {
         let entries = lock(&self.entries);

@@ -143,6 +143,7 @@ impl Storage {
     pub async fn ensure_volume(&self, volume: &CreateVolume) -> Result<(), StorageError> {
         let CreateVolume { app, key, spec } = volume.clone();
         if !is_path_name(&spec.name) {
+            self.require_volume_disk(&spec.name).await?;
             return Ok(self.docker.ensure_volume(volume).await?);
         }
         let labelled = Labelled { name: spec.name.clone(), app, key };

@@ -248,11 +248,27 @@ impl Storage {
                 Some(disk) if !has_files(path.as_ref())? => Ok(Some(Absence::AwaitsDisk(disk))),
                 Some(_) | None => Ok(None),
             };
-            return if is_path_name(name) { self.on_known(name, awaited).await } else { Ok(None) };
+            return match is_path_name(name) {
+                true => self.on_known(name, awaited).await,
+                false => Ok(self
+                    .on_known(name, KnownData::unmounted_volume_disk)
+                    .await?
+                    .map(Absence::AwaitsDisk)),
+            };
         };
         let Some(identity) = entry.identity else { return Ok(None) };
         let path = self.path_of(name).await?;
         self.on_known(name, move |_| Ok(identity.verify(path.as_deref()).err())).await
+    }
+
+    /// Fails for a new volume while the disk of the others is not mounted: the disk would hide it later.
+    pub(crate) async fn require_volume_disk(&self, name: &str) -> Result<(), StorageError> {
+        let is_new = self.known.get(name).is_none();
+        let require = move |known: &KnownData| match known.unmounted_volume_disk()? {
+            Some(disk) if is_new => Err(io::Error::other(Absence::AwaitsDisk(disk).to_string())),
+            Some(_) | None => Ok(()),
+        };
+        self.on_known(name, require).await
     }
 
     /// Returns where the files of a path or a plain volume are.

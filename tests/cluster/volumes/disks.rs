@@ -239,6 +239,26 @@ fn late_volume_disk_reports_that_docker_needs_a_restart() {
 }
 
 #[test]
+fn new_volume_waits_for_the_disk_of_the_others() {
+    let cluster = &with_disks(1, &["busybox:1"]);
+    let restart = |action| {
+        cluster.control(&["kill", "h1"]);
+        cluster.control(&["disk", "h1", "/var/lib/docker/volumes", action]);
+        cluster.boot("h1");
+    };
+    cluster.control(&["disk", "h1", "/var/lib/docker/volumes", "add"]);
+    restart("plug");
+    App::start(cluster, "old", "'data:/data'", "volumes: {data: }\n");
+    sh(cluster, "h1", "sync -f pool/old").success();
+    restart("unplug");
+    sh(cluster, "h1", "cd pool/old && MUSTER -p new up").assert_exit(3, "is not mounted");
+    assert!(cluster.containers("h1", "old").is_empty());
+
+    restart("plug");
+    await_output(cluster, "h1", "MUSTER exec -T -p new old echo started", "started");
+}
+
+#[test]
 fn lost_originals_never_empty_their_copies() {
     let cluster = &Cluster::with_images(2, &["busybox:1"]);
     // As Docker leaves it after a boot without the disk.
