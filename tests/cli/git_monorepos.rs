@@ -170,3 +170,24 @@ fn webhook_needs_its_secret_and_undoes_no_drift() {
         wait_until("the closed port", || TcpStream::connect("127.0.0.1:7402").is_err());
     });
 }
+
+#[test]
+fn renamed_folder_does_not_start_without_its_data() {
+    isolated(|| {
+        let (host, repository) = (Host::initialized(), Repository::new());
+        let file = "services: {db: {image: 'nginx:1.27', volumes: ['./data:/data']}}\n";
+        repository.commit("wiki/compose.yaml", file);
+        host.succeeds(&format!("deploy git {} --all --every 5s", repository.path()));
+        // A second instance is no rename.
+        repository.commit("blog/compose.yaml", file);
+        wait_until("the second instance", || created(&host, "blog").is_some());
+        repository.git("mv wiki docs");
+        let commit = repository.commit("README", "");
+        wait_until("the refusal", || {
+            host.run("deploy status docs").stdout.contains("starts without its data")
+        });
+        assert!(created(&host, "docs").is_none());
+        host.succeeds(&format!("deploy approve docs {commit}"));
+        assert!(created(&host, "docs").is_some());
+    });
+}

@@ -7,7 +7,7 @@ use super::checkout::{Checkout, Data, RepositoryFolder, committed_files, shown_f
 use crate::files::project_files::{ProjectFiles, source};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, VolumeMount};
-use muster_model::is_within;
+use muster_model::{clean_path, is_within, relative_to};
 
 /// Details of a [`super::Folder`] from Git.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct GitFolder {
     pub record: RepositoryFolder,
     /// User and group of a service that writes to it, unless that is root.
     pub owner: Option<(u32, u32)>,
-    /// Files in it that are also mounted on their own, and so arrive with each commit.
+    /// Files in it that are also mounted on their own in the same place, and so arrive with each commit.
     pub shipped: Vec<String>,
 }
 
@@ -105,6 +105,20 @@ impl<'a> Repository<'a> {
         }
     }
 
+    /// Returns true if each service that mounts a folder also mounts `inner` over its place there.
+    fn is_covered(&self, folder: &str, inner: &str) -> bool {
+        let rest = relative_to(inner, folder).unwrap_or_default();
+        self.project.services.values().all(|service| {
+            let targets = |path| {
+                let mounts =
+                    service.volumes.iter().filter(move |it| source(it).as_deref() == Some(path));
+                mounts.map(|mount| clean_path(&mount.target))
+            };
+            targets(folder)
+                .all(|outer| targets(inner).any(|it| relative_to(&it, &outer) == Some(rest)))
+        })
+    }
+
     /// Describes the folder at a path, which becomes this volume.
     pub(super) fn folder(
         &self,
@@ -118,7 +132,8 @@ impl<'a> Repository<'a> {
             for mount in &service.volumes {
                 let Some(at) = source(mount).filter(|at| is_within(at, path)) else { continue };
                 if at != path {
-                    shipped.extend(files.size_of(mount).map(|_| at));
+                    let is_shipped = files.size_of(mount).is_some() && self.is_covered(path, &at);
+                    shipped.extend(is_shipped.then_some(at));
                     continue;
                 }
                 let user = service.user.as_deref().unwrap_or_default();

@@ -155,3 +155,13 @@ fn mount_of_the_root_of_a_host_does_not_turn_files_into_data() {
     lab.write("apps/exporter/conf/rules", "a");
     assert_eq!(lab.data("exporter", "'/:/host:ro', './conf:/conf:ro'"), ["/"]);
 }
+
+#[test]
+fn file_only_counts_as_delivered_if_it_hides_its_copy_in_the_volume() {
+    for (target, n_shipped) in [("/conf/x", 1), ("/x", 0)] {
+        let mut lab = Repository::new();
+        lab.write("apps/wiki/conf/x", "a");
+        let done = lab.deploy("wiki", &format!("'./conf:/conf', './conf/x:{target}:ro'"));
+        assert_eq!(done.folders[0].git.as_ref().unwrap().shipped.len(), n_shipped, "{target}");
+    }
+}

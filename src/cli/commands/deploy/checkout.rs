@@ -118,7 +118,10 @@ async fn execute(
         submitted: None,
     };
     let Some(command) = &job.command else { return Ok(planned) };
-    let risks = folder_switch::describe(&wanted, &client).await?;
+    let mut risks = folder_switch::describe(&wanted, &client).await?;
+    if job.jail.is_none() {
+        risks.extend(folders::rename_warning(&wanted.translation.revision, &client).await?);
+    }
     if !risks.is_empty() && !yes {
         return Err(Failure(ApiError {
             kind: ErrorKind::Conflict,

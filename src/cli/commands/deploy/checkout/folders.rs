@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::errors::{CliError, if_found};
 use muster_api::client::Client;
 use muster_api::{CheckoutJob, RepositoryFolder, RepositoryFolders};
-use muster_model::{AppName, Intent};
+use muster_model::{AppName, Intent, Revision, VolumeSpec};
 use muster_translate::{Checkout, Folder, GitFolder, Translation, committed_files};
 
 /// Number of bytes of a hash that are stored.
@@ -53,6 +53,40 @@ async fn may_exist(client: &Client) -> Result<impl Fn(&str) -> bool, CliError> {
         let mut views = all.hosts.iter().flat_map(|host| &host.volumes);
         !all.silent.is_empty() || views.any(|view| view.volume.name == name)
     })
+}
+
+/// Returns a warning if a new app of a monorepo looks like an app without a source under a new name.
+pub(super) async fn rename_warning(
+    new: &Revision,
+    client: &Client,
+) -> Result<Option<String>, CliError> {
+    if new.volumes.is_empty() || if_found(client.revision(&new.app).await)?.is_some() {
+        return Ok(None);
+    }
+    if !client.monorepos().await?.iter().flat_map(|it| it.apps.values()).any(|app| *app == new.app)
+    {
+        return Ok(None);
+    }
+    let sources = client.git_sources().await?;
+    for app in client.apps().await?.into_iter().map(|summary| summary.app) {
+        if sources.iter().any(|source| source.app == app) {
+            continue;
+        }
+        let Some(old) = if_found(client.revision(&app).await)? else { continue };
+        let is_renamed = |(key, spec): (&String, &VolumeSpec)| {
+            new.volumes.get(key).is_some_and(|ours| ours.name != spec.name)
+        };
+        if old.deployments.keys().all(|name| new.deployments.contains_key(name))
+            && old.volumes.iter().any(is_renamed)
+        {
+            return Ok(Some(format!(
+                "app `{app}` has the same services and volumes; if you renamed its folder, add `name: {app}` to the \
+                 Compose file, or app `{}` starts without its data",
+                new.app
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns what the cluster stores about the folders of a translation.
