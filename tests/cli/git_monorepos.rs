@@ -186,6 +186,8 @@ fn renamed_folder_does_not_start_without_its_data() {
         wait_until("the refusal", || {
             host.run("deploy status docs").stdout.contains("starts without its data")
         });
+        host.succeeds("down -p wiki");
+        host.refuses("deploy sync docs", "starts without its data");
         assert!(created(&host, "docs").is_none());
         host.succeeds(&format!("deploy approve docs {commit}"));
         assert!(created(&host, "docs").is_some());

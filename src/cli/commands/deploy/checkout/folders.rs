@@ -1,6 +1,7 @@
 //! The folders of a checkout that are volumes: finds those that the app has, notices when a commit changes their files,
 //! and prepares the content of new ones.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -13,7 +14,7 @@ use sha2::{Digest, Sha256};
 use crate::errors::{CliError, if_found};
 use muster_api::client::Client;
 use muster_api::{CheckoutJob, RepositoryFolder, RepositoryFolders};
-use muster_model::{AppName, Intent, Revision, VolumeSpec};
+use muster_model::{AppName, Intent, Revision, SealedRevision, VolumeSpec};
 use muster_translate::{Checkout, Folder, GitFolder, Translation, committed_files};
 
 /// Number of bytes of a hash that are stored.
@@ -32,16 +33,11 @@ pub(super) async fn describe(
     let mut checkout = Checkout::new(&job.root, top(job), job.former.as_deref());
     checkout.share(job.repository.clone(), job.known.clone());
     let Some(current) = if_found(client.revision(app).await)? else { return Ok(checkout) };
-    let previous = match current.intent {
-        Intent::Run => {
-            checkout.remember(&current, |_| true);
-            return Ok(checkout);
-        }
-        Intent::Remove => if_found(client.revision_at(app, "previous").await)?,
-        Intent::RemoveWithVolumes => None,
-    };
-    let exists = may_exist(client).await?;
-    let last = previous.filter(|it| it.intent == Intent::Run);
+    if current.intent == Intent::Run {
+        checkout.remember(&current, |_| true);
+        return Ok(checkout);
+    }
+    let (last, exists) = (last_run(app, client).await?, may_exist(client).await?);
     checkout.remember(last.as_ref().unwrap_or(&current), exists);
     Ok(checkout)
 }
@@ -67,12 +63,14 @@ pub(super) async fn rename_warning(
     {
         return Ok(None);
     }
-    let sources = client.git_sources().await?;
-    for app in client.apps().await?.into_iter().map(|summary| summary.app) {
-        if sources.iter().any(|source| source.app == app) {
-            continue;
-        }
-        let Some(old) = if_found(client.revision(&app).await)? else { continue };
+    let (sources, all) = (client.git_sources().await?, client.volumes().await?);
+    // An app that is down still has its data, and one that runs may have it on a host that does not respond.
+    let views = all.hosts.iter().flat_map(|host| &host.volumes);
+    let mut apps = BTreeSet::from_iter(views.filter_map(|view| view.volume.app.clone()));
+    apps.extend(client.apps().await?.into_iter().map(|summary| summary.app));
+    apps.retain(|app| sources.iter().all(|source| source.app != *app));
+    for app in apps {
+        let Some(old) = last_run(&app, client).await? else { continue };
         let is_renamed = |(key, spec): (&String, &VolumeSpec)| {
             new.volumes.get(key).is_some_and(|ours| ours.name != spec.name)
         };
@@ -87,6 +85,17 @@ pub(super) async fn rename_warning(
         }
     }
     Ok(None)
+}
+
+/// Returns the revision that an app runs, or ran before `down`.
+async fn last_run(app: &AppName, client: &Client) -> Result<Option<SealedRevision>, CliError> {
+    let last = match if_found(client.revision(app).await)? {
+        Some(current) if current.intent == Intent::Remove => {
+            if_found(client.revision_at(app, "previous").await)?
+        }
+        current => current,
+    };
+    Ok(last.filter(|it| it.intent == Intent::Run))
 }
 
 /// Returns what the cluster stores about the folders of a translation.
