@@ -28,7 +28,10 @@ fn every_route_is_there_for_those_who_could_ask() {
     let paths = if recording().is_some() { in_source() } else { in_table() };
     assert!(!paths.is_empty(), "there are no routes");
     let runtime = Runtime::new().unwrap();
-    let agent = router(Arc::new(FakeBackend::new()), CancellationToken::new());
+    let backend = FakeBackend::new();
+    // Without any role, a member is refused before the body is read. The releases refused every valid one after that.
+    backend.state().roles.insert("other".into(), muster::model::ProjectRole::Deployer);
+    let agent = router(Arc::new(backend), CancellationToken::new());
     let mut facts = Facts::new();
     for path in &paths {
         for method in METHODS {

@@ -56,6 +56,9 @@ const IMMUTABLE: &str = "/revision";
 const REISSUED: &str = "/v1/ingress sites[0] expires";
 /// The commit of the agent. Other fields with this name are those of Git sources.
 const AGENT_COMMIT: &str = "/v1/status commit";
+/// The address of a webhook. The releases named one host, although the cluster has a floating address.
+const WEBHOOK: (&str, [&str; 2]) =
+    ("deploy webhook ls --json[0] endpoint", ["//10.77.32.11:", "//10.77.32.100:"]);
 /// Lists that may grow with time.
 const GROWS: [&str; 2] = ["decisions", "runs"];
 
@@ -145,6 +148,8 @@ fn compare(said: &Value, now: &Value, place: &str, changes: &[&str], lost: &mut 
             }
         }
         (said, now) if said == now || [REISSUED, AGENT_COMMIT].contains(&place) => {}
+        (Value::String(said), now)
+            if place == WEBHOOK.0 && *now == said.replace(WEBHOOK.1[0], WEBHOOK.1[1]) => {}
         // The commit of a Git source does not run without Docker.
         (said, now) if said == "synced" && now == "progressing" => {}
         (said, now) => lost.push(format!("{place}: {said}, now {now}")),

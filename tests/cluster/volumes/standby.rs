@@ -206,6 +206,10 @@ fn standby_stays_usable_after_an_interrupted_sync() {
 
     // The old host starts its copy from its own data, of which 50 of 60 MiB differ.
     cluster.exec(&here, &["nft", "delete table netdev stall"]).success();
+    // An update that cannot pause the service fails, and does not log what it has sent.
+    wait_for("Docker's first health check", LONG_TIMEOUT, || {
+        !cluster.docker(&here, &["ps", "--quiet", "--filter", "health=healthy"]).trim().is_empty()
+    });
     cluster.boot(&lost);
     wait_for("an update without a pause", LONG_TIMEOUT, || {
         rounds(&cluster, &[&lost]).last().is_some_and(|round| round.paused == 0)
