@@ -3,7 +3,7 @@
 .PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
 .PHONY: clean protect-check site pictures chaos lint lint-files rustdoc release check-clients kubernetes-programs journeys
-.PHONY: test-recovery
+.PHONY: test-recovery journey-sync
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -34,18 +34,19 @@ nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --pro
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
 # `make test` runs every test that is in none of these groups, so a new test guards each landing by default.
-TEST_GROUPS = kubernetes behave browser load slow-links debian upgrade
+TEST_GROUPS = kubernetes behave browser load slow-links postgres debian upgrade
 group-kubernetes = binary(kubernetes)
 group-behave = binary(behave) & test(services_behave)
 group-browser = binary(cluster) & test(/^access::dashboard::/)
 group-load = binary(cluster) & test(/^(apps::(large|scaling)|hosts::provider|monitoring::(metrics|trends))::/)
 group-slow-links = binary(cluster) & test(/^network::wan::/)
+group-postgres = binary(cluster) & test(/^volumes::postgres::(cuts|setups|traps)::/)
 group-debian = binary(cluster) & test(/^hosts::debian::/)
 group-upgrade = test(/::upgrade_from_/)
 GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
 # The parts of `make test-all`.
 PARTS = test rustdoc site check-clients $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
-PARTS += test-recovery
+PARTS += journey-sync test-recovery
 .PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
@@ -95,6 +96,7 @@ test-behave: ## Compare the cases in tests/behave with Docker Compose
 test-browser: ## Test the dashboard in Chromium
 test-load: ## Test autoscaling, providers and metrics under load, and very large apps
 test-slow-links: ## Test hosts behind NAT and on slow lines
+test-postgres: ## Test synchronous copies of PostgreSQL, with power cuts at random moments: MUSTER_CUTS=50
 test-debian: ## Run a short pass of `make test-machines`
 test-upgrade: old-versions ## Test rolling upgrades from each release and back; the first run builds them
 $(TEST_GROUPS:%=test-%): test-%: images
@@ -124,6 +126,9 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 
 journeys: setup $(if $(MUSTER),,build) ## Install, update, break and restore real apps on Debian 13: APPS="gitea minio"
 	@python3 -B -m tests.journeys $(APPS)
+
+journey-sync: setup $(if $(MUSTER),,build) ## Run Gitea's journey with `volume protect --sync`, and cut the power of its host
+	@python3 -B -m tests.journeys --sync
 
 test-recovery: setup $(if $(MUSTER),,build) ## Destroy all machines, and restore real apps on new ones: REPOSITORIES="folder sftp s3"
 	@python3 -B -m tests.journeys --recover $(REPOSITORIES)

@@ -17,7 +17,7 @@ if has ruff "style of Python" "pipx install ruff"; then
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/{ingress_rate,burst,pauses,writers}.py tests/lab/{times,outage,slow_proxy}.py \
-    tests/cluster/support/{restic_key,journal_app}.py tests/kubernetes/migrate.py tests/compat/paths.py \
+    tests/cluster/support/{restic_key,journal_app,commits}.py tests/kubernetes/migrate.py tests/compat/paths.py \
     src/package/{sbom,hot_text}.py; do
     mypy --strict --no-error-summary "$tool"
   done

@@ -77,6 +77,7 @@ const MAY_SPAWN: &[(&str, &str)] = &[
 
 /// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
 const ASYNC_LOCKS: &[(&str, &str)] = &[
+    ("src/agent/volumes/standby/sync/sender.rs", "settings are not written after their removal"),
     ("src/storage/known_data.rs", "a check that hangs on one disk holds up no other"),
     ("src/storage/pauses.rs", "`exec` and other copies wait until a pause is over"),
     ("src/storage/start_gate.rs", "a volume is not swapped while Docker starts a container"),

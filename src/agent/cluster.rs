@@ -107,6 +107,8 @@ pub(super) struct Cluster {
     pub(super) mover: Arc<Mover>,
     /// Containers that are paused while another host copies their volumes.
     pub(super) pauses: Arc<PausedContainers>,
+    /// Synchronous replication of PostgreSQL.
+    pub(super) sync: crate::volumes::standby::sync::shared::Replication,
     /// Takes over projects of Docker Compose on this host.
     pub(super) adoptions: Arc<Adoptions>,
     /// Recent events.

@@ -230,6 +230,9 @@ async fn run_once(
     let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
     let is_dead = matches!(end, ExitReason::Panicked(_));
     if !is_dead {
+        if let Ok(cluster) = agent.cluster() {
+            volumes::standby::sync::task::leave(&cluster).await;
+        }
         floating::hand_over(&agent).await;
     }
     if !is_dead

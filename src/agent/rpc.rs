@@ -50,6 +50,8 @@ pub(super) enum StreamHeader {
         #[serde(default)]
         with_ids: bool,
     },
+    /// Connects a receiver of the write-ahead log to the PostgreSQL server of a session.
+    Wal { session: u64 },
     /// Requests container logs as JSON lines.
     Logs(LogsQuery),
     /// Requests events as JSON lines.

@@ -213,6 +213,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         managed_images,
         mover,
         pauses,
+        sync: standby::sync::shared::Replication::new(),
         adoptions,
         events,
         archive,
@@ -261,6 +262,8 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "image updates", updates::task::run);
     agent.keep_running(cluster, "certificates", certificates::task::run);
     agent.keep_running(cluster, "volume moves", |_, cluster| moves::run(cluster));
+    agent.keep_running(cluster, "failback", crate::volumes::failback::run);
+    agent.keep_running(cluster, "sync", |_, cluster| standby::sync::task::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
     agent.keep_running(cluster, "folders", |_, cluster| folders::run(cluster));
     agent.keep_running(cluster, "missing data", |_, cluster| missing::run(cluster));

@@ -5,6 +5,7 @@ mod admin;
 pub(crate) mod backups;
 mod clones;
 pub(super) mod expiry;
+pub(crate) mod failback;
 mod fetch;
 mod files;
 pub(crate) mod folders;

@@ -42,7 +42,7 @@ use super::{
     LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest,
     OperatorToken, OperatorView, PeerReport, PlanPreview, PlanQuery, Principal, Removal,
     RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView,
-    Status, SubmitRequest, Submitted, Token, TokenRequest,
+    Status, SubmitRequest, Submitted, Token, TokenRequest, WitnessView,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_model::{AppName, HostId, Intent, ReplicaId, SealedRevision};
@@ -140,6 +140,10 @@ impl Default for FakeBackend {
 impl Backend for FakeBackend {
     async fn status(&self) -> Result<Status, ApiError> {
         Ok(self.current_status())
+    }
+
+    async fn witness(&self) -> Result<WitnessView, ApiError> {
+        self.require_cluster().map(|_| WitnessView::default())
     }
 
     async fn init(&self, _: InitRequest) -> Result<Status, ApiError> {

@@ -21,11 +21,19 @@ pub fn detach(revision: &mut Revision) {
     revision.data.anchors.clear();
     for (_, deployment) in revision.all_deployments_mut() {
         (deployment.attempt, deployment.order, deployment.request) = (0, None, None);
-        let Placement { constraints, spread, max_replicas_per_host, platform, resources, .. } =
-            std::mem::take(&mut deployment.placement);
+        let Placement {
+            constraints,
+            spread,
+            preferred_host,
+            max_replicas_per_host,
+            platform,
+            resources,
+            ..
+        } = std::mem::take(&mut deployment.placement);
         deployment.placement = Placement {
             constraints,
             spread,
+            preferred_host,
             max_replicas_per_host,
             platform,
             resources,

@@ -1,6 +1,6 @@
 //! What steps can do on a host.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_docker::{CreateVolume, Labelled};
@@ -163,6 +163,14 @@ pub trait Host: Sync {
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Option<StoredCopy>, Failure>> + Send;
+
+    /// Adds the logs that continue a standby copy to those of its parts that are present. Returns for each database
+    /// why commits may be missing.
+    fn install_logs(
+        &self,
+        name: &str,
+        copy: &StoredCopy,
+    ) -> impl Future<Output = Result<BTreeMap<String, Option<String>>, Failure>> + Send;
 
     /// Deletes a standby copy, if it exists.
     fn remove_copy(&self, name: &str) -> impl Future<Output = Result<(), Failure>> + Send;

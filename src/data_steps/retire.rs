@@ -21,6 +21,10 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
+        // The copy is worth keeping even without them.
+        if let Err(failure) = host.install_logs(name, &stored).await {
+            tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
+        }
         let now = host.now().await;
         for volume in &stored.state.volumes {
             host.set_content_aside((volume, Place::Part { copy: name, volume }), reason, now)

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::LOCK_TIMEOUT;
 use crate::host::{Content, Host, Place, StoredCopy, request};
-use muster_logic::core::{Core, Event, StandbyEvent};
+use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover::is_half_installed;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::standby::SUFFIX;
-use muster_model::{AppName, Failure, HostStandbys, is_path_name};
+use muster_model::{AppName, Failure, HostStandbys, Replay, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
@@ -58,7 +58,12 @@ async fn install(
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
     let lost = || Failure::from(format!("this host has lost its copy `{copy}{SUFFIX}`"));
-    let StoredCopy { state, mut present } = host.stored_copy(copy).await?.ok_or_else(lost)?;
+    let (stored, number) = (host.stored_copy(copy).await?.ok_or_else(lost)?, promotion.number);
+    for (database, problem) in host.install_logs(copy, &stored).await? {
+        let replayed = SyncEvent::Replayed(database, Replay { number, at: promotion.at, problem });
+        host.report(StandbyEvent::Sync(replayed)).await?;
+    }
+    let StoredCopy { state, mut present } = stored;
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
         if !present.remove(name) {

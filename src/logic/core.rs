@@ -38,6 +38,7 @@ mod standby;
 mod start;
 mod stored;
 mod subnets;
+mod sync;
 mod timestamps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,7 @@ use self::network_changes::Fingerprint;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
 pub use self::start::Start;
+pub use self::sync::SyncEvent;
 use super::addresses::resolver_address;
 use super::host::HostMachine;
 use super::membership::Membership;

@@ -290,6 +290,7 @@ fn devices(service: &ServiceName, deployment: &Deployment, placement: &Placement
         // They only choose among the hosts.
         constraints: _,
         spread: _,
+        preferred_host: _,
         max_replicas_per_host: _,
         platform: _,
         offered: _,

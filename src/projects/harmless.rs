@@ -40,7 +40,7 @@ reviewed! {
     }
     UpdateRules { level, after_seconds, window }
     // `claims` includes these two in the grant of a volume that is not the project's.
-    StandbyRules { copies, every, auto }
+    StandbyRules { copies, every, auto, sync }
     VolumeRules { skip, exclude, stop }
     // `claims` checks the variables of the cluster, and which templates a name may have.
     SecretVariables { values, of_cluster, files }

@@ -10,6 +10,7 @@ pub mod graft;
 mod identity;
 pub mod inspect;
 mod known_data;
+pub mod logs;
 pub mod mounts;
 pub mod pauses;
 pub mod restic;

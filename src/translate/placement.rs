@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::scope::Scope;
 use crate::container::devices;
+use crate::extensions::preferred_host;
 use muster_model::{Constraint, Placement, ZONE_ATTRIBUTE};
 
 /// Attributes of a host, besides labels.
@@ -15,8 +16,9 @@ const LABEL_PREFIXES: [&str; 2] = ["node.labels.", "engine.labels."];
 /// Returns the placement of a service.
 pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
     let platform = scope.service.platform.clone();
+    let preferred_host = preferred_host::convert(scope);
     let Some(deploy) = scope.service.deploy.as_ref() else {
-        return Placement { platform, ..Placement::default() };
+        return Placement { platform, preferred_host, ..Placement::default() };
     };
     let resources = devices::resources(scope);
     let placement = &deploy.placement;
@@ -29,6 +31,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
             .iter()
             .filter_map(|preference| spread(scope, preference.spread.as_deref()?))
             .collect(),
+        preferred_host,
         max_replicas_per_host: placement.max_replicas_per_node.filter(|most| *most > 0),
         platform,
         // The agent that accepts the revision sets it.

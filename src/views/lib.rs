@@ -9,6 +9,7 @@ mod deprecated;
 pub mod dns_zone;
 pub mod egress;
 pub mod engine_requests;
+pub mod failback;
 pub mod history;
 pub mod hosts;
 pub mod ingress;
@@ -25,6 +26,7 @@ pub mod snapshots;
 pub mod sources;
 pub mod standby_health;
 pub mod standbys;
+pub mod sync;
 pub mod whatif;
 pub mod witness;
 
@@ -98,6 +100,7 @@ pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiErro
     annotate_drains(&view, &mut replicas);
     annotate_pending_hosts(&view, &mut replicas);
     annotate_standbys(&view, revision, plan, wall, &mut replicas);
+    failback::annotate(&view, revision, wall, &mut replicas);
     let services = services(&view, app, revision, plan);
     let summary = summary(core, &view, app, revision);
     let progress = rollout_progress(core, &view, app, revision, plan);
@@ -128,6 +131,7 @@ pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiErro
         watched,
         failed,
         warnings,
+        reduced_protection: sync::warnings(&view, revision, plan),
         snapshot: snapshots::status(revision, plan),
     })
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use muster_api::{
-    Advice, ApiError, DiskDemand, Finding, MovePlan, Protect, ProtectedData, ProtectedSet,
+    Advice, ApiError, DiskDemand, Finding, MovePlan, ProtectSync, ProtectedData, ProtectedSet,
     ProtectionPlan,
 };
 use muster_logic::view::ClusterView;
@@ -45,17 +45,19 @@ pub type Measurements = BTreeMap<String, BTreeMap<String, Measurement>>;
 /// # Errors
 ///
 /// If it is invalid, or a host could not apply them.
-pub fn updated(view: &ClusterView<'_>, request: &Protect) -> Result<Protection, ApiError> {
+pub fn updated(view: &ClusterView<'_>, asked: &ProtectSync) -> Result<Protection, ApiError> {
     if let Some(host) = protection::outdated_host(view) {
         return Err(crate::too_old(host));
     }
-    let mut settings = protection::settings(view.state);
-    let StandbyRules { copies, every, auto } = settings.standby.unwrap_or_default();
+    let (mut settings, request) = (protection::settings(view.state), &asked.change);
+    let StandbyRules { copies, every, auto, sync } = settings.standby.unwrap_or_default();
     let rules = StandbyRules {
         copies: request.copies.unwrap_or(copies),
         every: request.every.unwrap_or(every),
-        auto: request.auto.unwrap_or(auto),
+        auto: request.auto.unwrap_or(auto || asked.sync == Some(true)),
+        sync: asked.sync.unwrap_or(sync),
     };
+    crate::sync::settings::check(view, asked, rules)?;
     if u64::from(rules.copies) > *STANDBY_COPIES.end() {
         return Err(ApiError::user(format!("cannot keep {} copies", rules.copies))
             .hint(format!("use 1 to {}", STANDBY_COPIES.end())));
@@ -105,13 +107,14 @@ pub fn plan(
     measured: &Measurements,
     now: WallSeconds,
 ) -> ProtectionPlan {
-    let StandbyRules { copies, every, auto } =
+    let StandbyRules { copies, every, auto, sync } =
         settings.standby.unwrap_or(StandbyRules { copies: 0, ..StandbyRules::default() });
     let before = protection::settings(view.state);
     let mut plan = ProtectionPlan {
         copies,
         every,
         auto,
+        sync,
         choices: settings.choices.clone(),
         changed: *settings != before,
         ..ProtectionPlan::default()
@@ -147,6 +150,7 @@ pub fn plan(
         plan.sets.push(ProtectedSet { done: shown.done && problem.is_none(), problem, ..shown });
     }
     plan.sets.sort_by(|a, b| a.apps.cmp(&b.apps));
+    crate::sync::settings::add_databases(view, survey, &mut plan);
     let mounted = to_measure(survey);
     for (name, is_included) in
         settings.choices.iter().filter(|(name, now)| before.choices.get(*name) != Some(now))

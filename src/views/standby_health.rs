@@ -35,14 +35,20 @@ pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
     stuck.map(|(_, group)| group.name().to_owned()).collect()
 }
 
+/// Returns the running apps that have data on a host.
+pub(crate) fn running_apps<'v>(
+    view: &'v ClusterView<'_>,
+) -> impl Iterator<Item = (&'v SealedRevision, &'v Plan)> {
+    let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
+    let apps = plans.filter_map(|plan| Some((view.state.winner(&plan.app)?, *plan)));
+    apps.filter(|(revision, _)| revision.intent == Intent::Run)
+}
+
 /// Returns the groups of volumes of all running apps.
 fn all_groups<'v>(
     view: &'v ClusterView<'_>,
 ) -> impl Iterator<Item = ((&'v SealedRevision, &'v Plan), Group)> {
-    let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
-    let apps = plans.filter_map(|plan| Some((view.state.winner(&plan.app)?, *plan)));
-    let running = apps.filter(|(revision, _)| revision.intent == Intent::Run);
-    running.flat_map(|app| {
+    running_apps(view).flat_map(|app| {
         groups(app.0)
             .into_iter()
             .filter(|group| group.leader.is_none())

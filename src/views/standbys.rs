@@ -1,19 +1,22 @@
 //! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
 //! another one continued. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format_age;
+use crate::sync::outcomes::Outcomes;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
+use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
-    AppName, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, is_within,
+    AppName, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, database_name,
+    is_within,
 };
 
 /// Seconds for which a takeover is mentioned.
@@ -29,14 +32,27 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(AppName, Str
             !takeover.moved && wall.0.saturating_sub(takeover.at.0) < ALERT_SECONDS
         });
         let lost = |takeover: &Takeover| takeover.at.0.saturating_sub(takeover.copied.0);
-        let (volume, takeover) = all.max_by_key(|(_, takeover)| (takeover.at, lost(takeover)))?;
-        let (app, age) = (plan.app.clone(), format_age(lost(takeover)));
-        let (from, to) = (view.host_name(&takeover.from), view.host_name(&takeover.host));
-        let original = volume.clone();
-        let old = SetAsideVolume { original, reason: Reason::Superseded, at: takeover.at }.name();
+        let (_, takeover) = all.clone().max_by_key(|(_, it)| (it.at, lost(it)))?;
+        let (app, outcomes) = (plan.app.clone(), Outcomes::of(view, &plan.app, all.clone()));
+        if outcomes.is_awaited(takeover, wall) {
+            return None;
+        }
+        let loss = match outcomes.describe(all.clone().map(|(_, it)| lost(it)).max()?) {
+            Some(losses) => format!(": {losses}"),
+            None => format!(", losing the last {}", format_age(lost(takeover))),
+        };
+        let (mut from, mut to, mut old) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for (volume, takeover) in all {
+            from.insert(view.host_name(&takeover.from));
+            to.insert(view.host_name(&takeover.host));
+            let (original, at) = (volume.clone(), takeover.at);
+            old.insert(SetAsideVolume { original, reason: Reason::Superseded, at }.name());
+        }
+        let keeps = if from.len() == 1 { "keeps" } else { "keep" };
+        let [from, to, old] = [from, to, old].map(|names| Vec::from_iter(names).join("`, `"));
         let message = format!(
-            "app `{app}` failed over from `{from}` to `{to}`, losing the last {age}; once the old data is back, \
-             `{from}` keeps it as `{old}`"
+            "app `{app}` failed over from `{from}` to `{to}`{loss}; once the old data is back, \
+             `{from}` {keeps} it as `{old}`"
         );
         Some((app, message))
     };
@@ -68,18 +84,24 @@ pub(super) fn annotate_standbys(
         for replica in matching {
             let waits = plan.waiting.get(&replica.replica.to_string());
             let name = group.name();
+            let database = database_name(&revision.app, &replica.replica.service);
             let is_waiting =
                 is_interrupted || matches!(waits, Some(Waiting::DataOnDeadHost { .. }));
             if let Some((host, copy)) = copy.filter(|_| is_waiting) {
                 let age = format_age(wall.0.saturating_sub(copy.at.0));
-                let host = view.host_name(host);
-                let copy = format!("the copy on `{host}`, which is {age} old");
                 let countdown = from
                     .filter(|from| fails_over(view, &group, from))
                     .filter(|from| {
                         automatic_successor(view, (revision, &group), (from, number)).is_some()
                     })
                     .and_then(|from| time_until_fenced(view, from));
+                // Only an automatic failover is sure to keep every commit.
+                let state = match in_sync(view, host, copy).contains(&database) {
+                    true if countdown.is_some() => "in sync".to_owned(),
+                    true => format!("{age} old and has a log of later commits"),
+                    false => format!("{age} old"),
+                };
+                let copy = format!("the copy on `{}`, which is {state}", view.host_name(host));
                 let advice = match countdown {
                     _ if from.is_some_and(|from| is_only_agent_down(view, from)) => {
                         "; the host is up and may still run it, so restart its agent".to_owned()
@@ -99,7 +121,9 @@ pub(super) fn annotate_standbys(
             } else if let Some(takeover) =
                 takeover_of(revision, &group, &replica.replica.service, &takeovers)
             {
-                let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
+                let age = takeover.at.0.saturating_sub(takeover.copied.0);
+                let all = takeovers.iter().map(|(volume, takeover)| (*volume, *takeover));
+                let loss = Outcomes::of(view, &revision.app, all).describe_one(&database, age);
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
                 replica.reason.get_or_insert_with(|| {
@@ -108,7 +132,7 @@ pub(super) fn annotate_standbys(
                         0..120 => "just now".to_owned(),
                         seconds => format!("{} ago", format_age(seconds)),
                     };
-                    format!("failed over from `{from}`, losing the last {age} ({when})")
+                    format!("failed over from `{from}`{loss} ({when})")
                 });
             }
         }

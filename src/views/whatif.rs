@@ -2,6 +2,7 @@
 
 mod addresses;
 mod data;
+mod databases;
 mod outage;
 mod regressions;
 mod replicas;
@@ -74,20 +75,23 @@ pub fn findings(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Finding> {
 
 fn predict(view: &ClusterView<'_>, host: &HostId, now: WallSeconds) -> Prediction {
     let plans = plans_without(view, host);
-    let (mut impacts, mut spread) = (addresses::of_cluster(view, host), Vec::new());
+    let (mut impacts, mut notes) = (addresses::of_cluster(view, host), Vec::new());
     for (app, before) in &view.plans {
         let Some(revision) = last_run(view, app) else { continue };
         let outage =
             Outage { view, host, revision, before, after: plans.get(*app).unwrap_or(before), now };
         let app_spread = spread::impact(&outage);
-        spread.extend(
+        notes.extend(
             app_spread.as_ref().map(|_| format!("app `{app}` is spread over several hosts")),
         );
+        let stalls = databases::stalls(&outage);
+        notes.extend(stalls.iter().map(|it| format!("commits of `{}` stall briefly", it.subject)));
         let replicas = replicas::impacts(&outage);
         let own = addresses::of_app(&outage, &replicas)
             .into_iter()
             .chain(data::impacts(&outage))
             .chain(app_spread)
+            .chain(stalls)
             .chain(replicas.into_values());
         impacts.extend(own.map(|impact| Impact { app: Some((*app).clone()), ..impact }));
     }
@@ -95,7 +99,7 @@ fn predict(view: &ClusterView<'_>, host: &HostId, now: WallSeconds) -> Predictio
     impacts.sort_by(|a, b| (a.kind, &a.subject, a.severe).cmp(&(b.kind, &b.subject, b.severe)));
     impacts.dedup_by(|a, b| (a.kind, &a.subject) == (b.kind, &b.subject));
     impacts.sort_by_key(|impact| !impact.severe);
-    let summary = [vec![summary(&impacts)], spread].concat().join("; ");
+    let summary = [vec![summary(&impacts)], notes].concat().join("; ");
     Prediction { host: view.host_name(host), summary, impacts }
 }
 
@@ -110,6 +114,11 @@ fn summary(impacts: &[Impact]) -> String {
         n => Some(format!("{n} {many}")),
     };
     let oldest = impacts.iter().filter_map(|impact| impact.lost_seconds).max();
+    let safe = match impacts.iter().map(|impact| impact.in_sync.len()).sum() {
+        0 => String::new(),
+        1 => "1 database loses no commit, other ".to_owned(),
+        n => format!("{n} databases lose no commit, other "),
+    };
     let parts = [
         count(
             ImpactKind::DataLoss,
@@ -122,7 +131,7 @@ fn summary(impacts: &[Impact]) -> String {
         count(ImpactKind::Unreachable, true, "address stops answering", "addresses stop answering"),
         count(ImpactKind::Move, false, "replica moves", "replicas move"),
         count(ImpactKind::Stop, false, "replica stops", "replicas stop"),
-        oldest.map(|age| format!("writes of the last {} are lost", format_age(age))),
+        oldest.map(|age| format!("{safe}writes of the last {} are lost", format_age(age))),
     ];
     let line = parts.into_iter().flatten().reduce(|line, part| format!("{line}, {part}"));
     line.unwrap_or_else(|| "no replica or data is affected".to_owned())

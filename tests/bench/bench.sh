@@ -22,6 +22,7 @@ source "$HERE/adopt.sh"
 source "$HERE/floating.sh"
 source "$HERE/moves.sh"
 source "$HERE/standby.sh"
+source "$HERE/postgres.sh"
 source "$HERE/snapshots.sh"
 source "$HERE/backups.sh"
 source "$HERE/web.sh"
@@ -44,7 +45,7 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy downtime config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves floating
-                                standby pauses takeover snapshots backups burst restarts gossip
+                                standby pauses takeover postgres snapshots backups burst restarts gossip
                                 examples web visits dashboard install deaths scale build updates (all of these; the
                                 last three take ten to fifteen minutes each), soak (half an hour),
                 stress (updates on a busy machine, two hours), previous (beside an earlier version)
@@ -57,6 +58,7 @@ environment:
   DOWNTIME_ROUNDS  the same of `downtime` (7)
   SCALE_HOSTS  simulated hosts of `scale` (1000)
   SOAK_S   seconds of `soak` (1800)
+  PGBENCH_S  seconds of each measurement of `postgres` (15)
   STANDBY_FILES  files of `standby` (1000000)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
   STRESS_RUNS, STRESS_S, STRESS_LOOPS  runs of `stress` (100), their seconds (40), busy loops (2 per core)
@@ -290,9 +292,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy downtime config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover snapshots backups floating examples web visits dashboard install deaths scale build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(burst restarts gossip start failover memory redeploy downtime config large bombs dns overlay wan idle services leaving plans export images adopt moves standby pauses takeover postgres snapshots backups floating examples web visits dashboard install deaths scale build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|downtime|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|snapshots|backups|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
+    [[ $name =~ ^(burst|restarts|gossip|start|failover|memory|redeploy|downtime|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|standby|pauses|takeover|postgres|snapshots|backups|floating|examples|web|visits|dashboard|install|deaths|scale|build|updates|stress|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

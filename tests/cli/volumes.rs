@@ -1,5 +1,7 @@
 //! `muster volume`.
 
+use muster::api::{DatabaseState, DatabaseSync, ProtectionPlan};
+
 use crate::harness::{Cluster, check};
 
 const FILE: &str =
@@ -60,4 +62,107 @@ fn standby_promotion_requires_confirmation() {
     let done = cluster.run("volume promote -y shop_data beta");
     let message = "the volume is now active on host `beta`\n";
     done.assert_exit(0, message);
+}
+
+fn database(service: &str, state: DatabaseState, reason: Option<&str>) -> DatabaseSync {
+    DatabaseSync {
+        app: "shop".into(),
+        service: service.into(),
+        host: "alpha".to_owned(),
+        standby: reason.is_none().then(|| "beta".to_owned()),
+        state,
+        reason: reason.map(str::to_owned),
+    }
+}
+
+fn sync_plan(databases: &[DatabaseSync]) -> ProtectionPlan {
+    let (auto, sync, changed, databases) = (true, true, true, databases.to_vec());
+    ProtectionPlan { copies: 1, every: 60, auto, sync, changed, databases, ..Default::default() }
+}
+
+#[test]
+fn databases_are_listed_with_their_state_and_reason() {
+    let cluster = Cluster::new(FILE);
+    cluster.agent.state().databases = vec![
+        database("a", DatabaseState::InSync, None),
+        database("b", DatabaseState::CatchingUp, None),
+        database("c", DatabaseState::Behind, Some("`beta` is silent")),
+        database("d", DatabaseState::Declined, Some("`fsync` is off")),
+    ];
+    let table = "
+
+DATABASE   HOST    STANDBY   STATE
+shop/a     alpha   beta      in sync
+shop/b     alpha   beta      catching up
+shop/c     alpha   -         behind
+shop/d     alpha   -         declined
+
+the copy of `shop/c` is behind: `beta` is silent
+`sync` is declined for `shop/d`: `fsync` is off
+";
+    let listed = cluster.succeeds("volume ls");
+    assert!(listed.stdout.ends_with(table), "{listed:?}");
+    check(&cluster.run("volume ls -q"), 0, "shop_data\nshop_old\n", "");
+    let declined = &cluster.json("volume ls --json")["databases"][3];
+    assert_eq!([&declined["state"], &declined["reason"]], ["declined", "`fsync` is off"]);
+}
+
+#[test]
+fn protect_with_sync_explains_it_and_waits_for_the_database() {
+    let cluster = Cluster::new(FILE);
+    let [catching_up, in_sync] = [DatabaseState::CatchingUp, DatabaseState::InSync]
+        .map(|state| sync_plan(&[database("db", state, None)]));
+    cluster.agent.state().protection_plans = vec![sync_plan(&[]), catching_up, in_sync];
+    let done = cluster.run("volume protect --sync -y");
+    for part in ["a second host", "stall for up to 6 s", "up to 1m older", "is catching up\n"] {
+        done.assert_exit(0, part);
+    }
+    assert!(done.stderr.ends_with("the copy of `shop/db` on `beta` is in sync\n"), "{done:?}");
+}
+
+#[test]
+fn protect_with_sync_fails_unless_every_database_is_in_sync() {
+    let declined = database("db", DatabaseState::Declined, Some("`fsync` is off"));
+    let catching_up = database("db", DatabaseState::CatchingUp, None);
+    let unchecked = ProtectionPlan { unchecked: vec!["shop/db".to_owned()], ..sync_plan(&[]) };
+    for (plan, error) in [
+        (sync_plan(&[declined]), "`sync` is declined for `shop/db`: `fsync` is off"),
+        (sync_plan(&[catching_up]), "the copy of `shop/db` on `beta` is catching up"),
+        (sync_plan(&[]), "`--sync` protects nothing yet: no running service is PostgreSQL"),
+        (unchecked, "cannot tell whether `shop/db` is PostgreSQL"),
+    ] {
+        let cluster = Cluster::new(FILE);
+        cluster.agent.state().protection_plans = vec![plan];
+        let failed = cluster.run("volume protect --sync -y --timeout 1ms");
+        failed.assert_exit(1, &format!("error: {error}\n"));
+        assert!(!failed.stderr.contains("in sync"), "{failed:?}");
+        cluster.succeeds("volume protect --every 1m -y");
+    }
+}
+
+#[test]
+fn no_sync_does_not_turn_copies_on() {
+    for (is_off, copies) in [(true, Some(0)), (false, None)] {
+        let cluster = Cluster::new(FILE);
+        let plan = ProtectionPlan { changed: is_off, ..ProtectionPlan::default() };
+        cluster.agent.state().protection_plans = vec![plan];
+        cluster.succeeds("volume protect --no-sync -y");
+        let request = cluster.agent.state().protected.pop().unwrap();
+        assert_eq!(
+            (request.change.dry_run, request.sync, request.change.copies),
+            (false, Some(false), copies)
+        );
+    }
+}
+
+#[test]
+fn promotion_promises_every_commit_only_in_sync() {
+    let cluster = Cluster::new(FILE);
+    let promise =
+        "`shop/db` is in sync and loses no commit, but any other data is up to 4m older\n";
+    for state in [DatabaseState::InSync, DatabaseState::CatchingUp] {
+        cluster.agent.state().databases = vec![database("db", state, None)];
+        let plan = cluster.succeeds("volume promote --dry-run shop_data").stdout;
+        assert_eq!(plan.ends_with(promise), state == DatabaseState::InSync, "{plan}");
+    }
 }

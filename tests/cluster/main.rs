@@ -102,6 +102,7 @@ mod volumes {
     mod command_sequences;
     mod disks;
     mod expiry;
+    mod failback;
     mod file_sync;
     mod folders;
     mod locality;

@@ -1,6 +1,7 @@
 """Takes real apps through their life on machines that `muster host add` sets up, from a laptop.
 
 usage: python3 -m tests.journeys [APP…]    (`make journeys`)
+       python3 -m tests.journeys --sync    (`make journey-sync`)
        python3 -m tests.journeys --recover [REPOSITORY…]    (`make test-recovery`)
 """
 
@@ -11,12 +12,13 @@ import os
 import pathlib
 import signal
 import sys
+from collections.abc import Callable
 
 from tests.behave.lab import REPOSITORY
 from tests.examples.cluster import check, eventually
 
-from . import recovery
-from .apps import APPS, App
+from . import recovery, sync
+from .apps import APPS, App, Gitea
 from .machines import Machines
 from .repositories import REPOSITORIES
 
@@ -86,14 +88,16 @@ def take_down(app: App) -> None:
     app.muster("down")
 
 
-def journey(machines: Machines, apps: list[App]) -> None:
+def journey(machines: Machines, apps: list[App], after_step: Callable[[], None] = lambda: None) -> None:
     for app in apps:
         for step in (install, update, break_update):
             step(app)
+            after_step()
     print("all machines lose their power", flush=True)
     machines.cut_power()
     for app in apps:
         recover(app)
+    after_step()
     print("all machines boot without the disk for Docker's volumes, and then with it", flush=True)
     for old, new, step in ((VOLUMES, UNPLUGGED, wait_for_disk), (UNPLUGGED, VOLUMES, recover)):
         machines.rename(old, new)
@@ -105,7 +109,17 @@ def journey(machines: Machines, apps: list[App]) -> None:
     machines.muster(machines.results, "backup", "set", *repository).success("backup set")
     for app in apps:
         restore(app)
+        after_step()
         take_down(app)
+
+
+def journey_with_sync(machines: Machines) -> None:
+    """Gitea's journey with a synchronous copy, which must be in sync after each step. Then its host fails."""
+    app = Gitea(machines)
+    sync.protect(machines)
+    journey(machines, [app], lambda: sync.await_in_sync(app))
+    app.muster("up")
+    sync.fail_over(app)
 
 
 def main() -> None:
@@ -116,6 +130,7 @@ def main() -> None:
     parser.add_argument(
         "--recover", nargs="*", choices=REPOSITORIES, help="destroy all machines, and restore from these (all)"
     )
+    parser.add_argument("--sync", action="store_true", help="take Gitea with a synchronous copy, and cut its power")
     arguments = parser.parse_args()
     muster = pathlib.Path(os.environ.get("MUSTER") or REPOSITORY / "target/debug/muster")
     if arguments.recover is not None:
@@ -123,13 +138,18 @@ def main() -> None:
             parser.error("--recover always takes all apps")
         recovery.journey(muster, REPOSITORY / "target/recovery", arguments.recover or list(REPOSITORIES))
         return
+    if arguments.sync and arguments.names:
+        parser.error("--sync always takes Gitea")
     names = arguments.names or list(APPS)
     if unknown := set(names) - set(APPS):
         parser.error(f"unknown app: {', '.join(unknown)}; choose from {', '.join(APPS)}")
     results = REPOSITORY / "target/journeys"
     print(f"journeys: the commands and their output are in {results}/commands.log", flush=True)
     with Machines(muster, results) as machines:
-        journey(machines, [APPS[name](machines) for name in names])
+        if arguments.sync:
+            journey_with_sync(machines)
+        else:
+            journey(machines, [APPS[name](machines) for name in names])
     print("journeys: all passed")
 
 

@@ -12,6 +12,8 @@ CACHE=$(realpath -m "${MUSTER_IMAGE_CACHE:-$HERE/../../.lab/cache}")
 readonly SELF HERE CACHE
 readonly ALL=(busybox:1 debian:bookworm-slim python:3.11-slim redis:7 postgres:15 restic/restic:0.18.1
   quay.io/coreos/etcd:v3.5.21 nginx:1)
+# `make test` does not need these, so they are only built when they are named. They need micromamba.
+readonly OPTIONAL=(postgres:13 postgres:18)
 
 fail() {
   echo "images: $*" >&2
@@ -22,7 +24,8 @@ usage() {
   cat >&2 <<USAGE
 usage: images.sh COMMAND
   check             can images be built here? if not, says why and exits 1
-  build [IMAGE…]    build what is not in the cache (all: ${ALL[*]})
+  build [IMAGE…]    build what is not in the cache (default: ${ALL[*]};
+                    also: ${OPTIONAL[*]})
   load H IMAGE…     put images into host H of the lab (see lab.sh); builds what is missing
   save IMAGE…       write an archive for \`docker load\` to standard output
   store             print the folder with unpacked layers and small archives, which tests use; builds it if needed
@@ -201,6 +204,26 @@ recipe_postgres() { # ROOT
   echo "listen_addresses = '*'" >>"$root/usr/share/postgresql/$version/postgresql.conf.sample"
 }
 
+# The distribution has only one major version.
+install_postgres() { # ROOT VERSION
+  local root=$1 prefix
+  prefix=$("$HERE/fetch.sh" "postgresql=$2")
+  [[ -n $prefix ]] || fail "PostgreSQL $2 is not available: install micromamba, which fetches it"
+  prefix=${prefix%/bin}
+  # At the same path, because the programs have it compiled in.
+  mkdir -p "$root$prefix" "$root"/{usr/lib/postgresql,docker-entrypoint-initdb.d}
+  cp -a "$prefix"/{bin,lib,share} "$root$prefix"
+  ln -s "$prefix" "$root/usr/lib/postgresql/current"
+  chroot "$root" useradd --system --uid 999 --home-dir /var/lib/postgresql postgres
+  chroot "$root" install -d -m 1777 -o postgres -g postgres /var/lib/postgresql
+  install -m 755 "$HERE/images/postgres-entrypoint.sh" "$root/usr/local/bin/docker-entrypoint.sh"
+  echo "listen_addresses = '*'" >>"$root$prefix/share/postgresql.conf.sample"
+}
+
+recipe_postgres13() { install_postgres "$1" 13.23; } # ROOT
+
+recipe_postgres18() { install_postgres "$1" 18.6; } # ROOT
+
 recipe_etcd() { # ROOT
   install_into "$1" etcd-server etcd-client
   # Where the official image has it.
@@ -230,14 +253,20 @@ settings() { # KIND
     nginx) echo '{"Env":["PATH='$SYSTEM_PATH'"],"Cmd":["nginx","-g","daemon off;"],
       "ExposedPorts":{"80/tcp":{}},"StopSignal":"SIGQUIT"}' ;;
     restic) echo '{"Env":["PATH='$SYSTEM_PATH'"],"Entrypoint":["/usr/bin/restic"]}' ;;
-    # First in the path: the commands of the same names in /usr/bin are the package's Perl scripts.
-    postgres) echo '{"Env":["PATH=/usr/lib/postgresql/current/bin:'$SYSTEM_PATH'","LANG=C.UTF-8",
-      "PGDATA=/var/lib/postgresql/data"],"Entrypoint":["docker-entrypoint.sh"],"Cmd":["postgres"],
-      "ExposedPorts":{"5432/tcp":{}},"Volumes":{"/var/lib/postgresql/data":{}},"StopSignal":"SIGINT"}' ;;
+    postgres | postgres13) postgres_settings /var/lib/postgresql/data /var/lib/postgresql/data ;;
+    postgres18) postgres_settings /var/lib/postgresql/18/docker /var/lib/postgresql ;;
   esac
 }
 
-# The layers of an image, lowest first. The kind of an image is its name without registry, folder and tag.
+postgres_settings() { # PGDATA VOLUME
+  # First in the path: the commands of the same names in /usr/bin are the package's Perl scripts.
+  echo '{"Env":["PATH=/usr/lib/postgresql/current/bin:'$SYSTEM_PATH'","LANG=C.UTF-8",
+      "PGDATA='"$1"'"],"Entrypoint":["docker-entrypoint.sh"],"Cmd":["postgres"],
+      "ExposedPorts":{"5432/tcp":{}},"Volumes":{"'"$2"'":{}},"StopSignal":"SIGINT"}'
+}
+
+# The layers of an image, lowest first. The kind of an image is its name without registry, folder and tag. An
+# optional image keeps its tag: `postgres18`.
 layers() { # KIND
   case $1 in
     debian | busybox) echo "$1" ;;
@@ -248,6 +277,7 @@ layers() { # KIND
 # --- layers and images --------------------------------------------------------------------------
 
 kind_of() { # IMAGE
+  if [[ " ${OPTIONAL[*]} " == *" $1 "* ]]; then echo "${1/:/}"; return; fi
   [[ " ${ALL[*]} " == *" $1 "* ]] || fail "no recipe for the image \`$1\`"
   basename "${1%%:*}"
 }
@@ -258,7 +288,8 @@ layer_directory() { # KIND
   if [[ $(layers "$1") != "$1" ]]; then below=$(layer_directory debian); fi
   {
     declare -f "recipe_$1" install_into clean_root
-    cat "$HERE/images/$1-entrypoint.sh" 2>/dev/null || true
+    if [[ $1 == postgres?* ]]; then declare -f install_postgres; fi
+    cat "$HERE/images/${1%%[0-9]*}-entrypoint.sh" 2>/dev/null || true
     os_release VERSION_CODENAME
     architecture
     echo "${below##*/}"

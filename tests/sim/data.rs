@@ -17,6 +17,7 @@ pub(crate) mod contents;
 mod folders;
 mod host;
 pub(crate) mod interrupted_moves;
+pub(crate) mod postgres;
 mod regressions;
 mod snapshots;
 mod tasks;

@@ -22,6 +22,7 @@ mod scale;
 mod shares;
 mod simulator;
 mod standby;
+mod sync;
 mod weight;
 mod witness;
 mod workloads;
@@ -177,6 +178,55 @@ fn service_waits_for_a_late_disk_and_fails_over_from_a_missing_one() {
 #[test]
 fn rebooted_coordinator_fails_over_on_the_word_of_another_host() {
     run_seeds("standby_deaths_with_a_reboot", standby::deaths_with_a_reboot, &[3]);
+}
+
+#[test]
+fn sync_loses_no_commit_when_the_writer_fails() {
+    run_seeds("sync_writer_fails", sync::writer_fails, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_stalls_commits_for_six_seconds_at_most_when_the_standby_fails() {
+    run_seeds("sync_standby_fails", sync::standby_fails, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_promises_nothing_when_standby_and_writer_fail_in_turn() {
+    run_seeds("sync_both_fail_in_turn", sync::both_fail_in_turn, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_promises_nothing_after_a_promotion_in_a_minority() {
+    run_seeds("sync_promotion", sync::promotion_in_a_minority, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_confirms_no_commit_of_a_server_that_outlasts_a_takeover() {
+    let scenario = sync::server_outlasts_the_takeover;
+    run_sampled(ONE_IN_8, 4 * SEEDS, "sync_server_outlasts", scenario, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_follows_changes_of_rules_members_and_the_witness() {
+    run_seeds("sync_changes", sync::changes, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_never_hides_a_lost_commit() {
+    let faults = run_sampled(ALL_SEEDS, 10 * SEEDS, "sync_chaos", sync::chaos, &[2, 3, 5]);
+    faults.require_if_enough_seeds(&[("complete takeovers", faults.complete_takeovers)]);
+}
+
+#[test]
+#[should_panic(expected = "a complete takeover lacks commits")]
+fn sync_with_an_early_release_violates_the_invariant() {
+    run("sync_early_release", sync::early_release, 1, 3);
+}
+
+#[test]
+#[should_panic(expected = "a complete takeover lacks commits")]
+fn sync_with_a_release_after_the_takeover_violates_the_invariant() {
+    (1..=12).for_each(|seed| _ = run("sync_late_release", sync::late_release, seed, 3));
 }
 
 fn explore_data(hosts: data::Hosts, shared: data::Shared) {

@@ -167,6 +167,7 @@ impl Agent {
             let preview = preview::plan_changes(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
             preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
+            preview.notes.extend(views::failback::advice(&core.view(), &found.0.revision, wall));
             preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
             preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
             if refusals.is_empty() {
@@ -348,7 +349,8 @@ impl Agent {
             self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
                 let old = templates::check(&core.view(), &requested)
-                    .or_else(|| concurrency::check(&core.view(), &requested));
+                    .or_else(|| concurrency::check(&core.view(), &requested))
+                    .or_else(|| views::sync::refusal(&core.view(), &requested));
                 let lost = views::data_loss::refusal(&core.view(), &requested);
                 static_addresses::check(core, &requested)
                     .into_iter()

@@ -26,7 +26,7 @@ use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
 use muster_views::standby_health::{Overdue, overdue, without_failover};
-use muster_views::{arrivals, egress, missing_data, protection, whatif, witness};
+use muster_views::{arrivals, egress, missing_data, protection, sync, whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
@@ -40,6 +40,7 @@ impl Checks for Agent {
         let now = cluster.core.now().wall;
         let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
+        all.extend(cluster.core.query(|core| sync::findings(&core.view())).await?);
         all.extend(cluster.core.query(|core| missing_data::findings(&core.view())).await?);
         for floating in cluster.core.query(crate::floating::list).await? {
             let found = floating

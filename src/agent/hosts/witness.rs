@@ -38,7 +38,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut connection: Option<(Settings, Witness)> = None;
     let mut was_ok = true;
     loop {
-        ticker.tick().await;
+        // Commits wait until the lease has the end of a session. Both branches are cancel-safe.
+        tokio::select! {
+            _ = ticker.tick() => {}
+            () = cluster.sync.ending.notified() => {}
+        }
         let nonce = rand::random();
         let next = cluster.core.query(move |core| Some((core.witness_round(nonce)?, read(core)?)));
         let Ok(Some((round, settings))) = next.await else {

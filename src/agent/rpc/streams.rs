@@ -184,6 +184,9 @@ impl Agent {
                 let serve = quiesce::serve(Arc::clone(cluster), request, (send, receive));
                 drop(supervisor.spawn("pause", serve));
             }
+            Ok(StreamHeader::Wal { session }) => {
+                cluster.sync.accept(from, session, (send, receive))
+            }
             Ok(StreamHeader::Logs(query)) => {
                 // The requesting host has checked the query.
                 let Ok(lines) = logs::local(cluster, query) else { return };

@@ -15,9 +15,9 @@ use crate::rpc::calls;
 use muster_api::{
     ApiError, BrowseVolume, CancelVolumeTask, ClusterVolumes, CopyVolume, DataForgotten,
     ForgetData, HostVolumes, MovePlan, MovePreview, MoveVolume, PlanMove, Principal, PromoteVolume,
-    Protect, ProtectionPlan, RemoveVolumes, RemovedVolume, StartVolumeTask, VolumeContent,
-    VolumeCopied, VolumeDownload, VolumePath, VolumePromoted, VolumeTask, VolumeView, Volumes,
-    VolumesRemoved,
+    Protect, ProtectSync, ProtectionPlan, RemoveVolumes, RemovedVolume, StartVolumeTask,
+    VolumeContent, VolumeCopied, VolumeDownload, VolumePath, VolumePromoted, VolumeTask,
+    VolumeView, Volumes, VolumesRemoved,
 };
 use muster_logic::core::Core;
 use muster_logic::volumes::aside::SetAsideVolume;
@@ -28,8 +28,8 @@ use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
-use muster_views::arrivals;
 use muster_views::protection::move_plan;
+use muster_views::{arrivals, sync};
 use muster_volume_tasks::Api;
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
@@ -44,7 +44,9 @@ impl Volumes for Agent {
         let local = self.local_volumes(&cluster);
         let (all, silent) = self.call_all(&cluster, local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
-        Ok(ClusterVolumes { hosts: hosts.collect(), silent, moves: Some(moves) })
+        // Last, because a host may have failed while the others were measuring.
+        let databases = cluster.core.query(|core| sync::databases(&core.view())).await?;
+        Ok(ClusterVolumes { hosts: hosts.collect(), silent, moves: Some(moves), databases })
     }
 
     async fn remove_volumes(
@@ -139,6 +141,14 @@ impl Volumes for Agent {
         &self,
         principal: &Principal,
         request: Protect,
+    ) -> Result<ProtectionPlan, ApiError> {
+        self.protect_sync(principal, request.into()).await
+    }
+
+    async fn protect_sync(
+        &self,
+        principal: &Principal,
+        request: ProtectSync,
     ) -> Result<ProtectionPlan, ApiError> {
         self.handle_protect(&*self.cluster()?, principal, request).await
     }

@@ -1,6 +1,6 @@
 //! The agent's backend for [`muster_data_steps`]: the local core, Docker and disks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use muster_docker::{CreateVolume, Labelled};
 use muster_logic::core::{Core, Event};
 use muster_model::{Failure, HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
-use muster_storage::copies::{CopyLocation, volume_of};
+use muster_storage::copies::{CopyLocation, blocking, volume_of};
 use muster_storage::folders::Folders;
 use muster_storage::size::disk_usage;
 use muster_storage::{Storage, content, find, write_failure};
@@ -175,6 +175,18 @@ impl<'a> Host for LocalHost<'a> {
         let Some(state) = location.complete().await? else { return Ok(None) };
         let present = location.present().await?.map(|copy| copy.volumes).unwrap_or_default();
         Ok(Some(StoredCopy { state, present }))
+    }
+
+    async fn install_logs(
+        &self,
+        name: &str,
+        copy: &StoredCopy,
+    ) -> Result<BTreeMap<String, Option<String>>, Failure> {
+        let Some(location) = CopyLocation::find(self.storage(), name).await? else {
+            return Ok(BTreeMap::new());
+        };
+        let (state, present) = (copy.state.clone(), copy.present.clone());
+        Ok(blocking(move || location.install_logs(&state, &present)).await?)
     }
 
     async fn remove_copy(&self, name: &str) -> Result<(), Failure> {

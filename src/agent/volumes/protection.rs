@@ -13,7 +13,7 @@ use super::locate::PathOrigin;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
-use muster_api::{ApiError, Principal, Protect, ProtectionPlan, SubmitRequest};
+use muster_api::{ApiError, Principal, Protect, ProtectSync, ProtectionPlan, SubmitRequest};
 use muster_backups::definition::lost_data;
 use muster_doctor::space_of;
 use muster_logic::core::Core;
@@ -104,9 +104,9 @@ impl Agent {
         &self,
         cluster: &Cluster,
         principal: &Principal,
-        request: Protect,
+        request: ProtectSync,
     ) -> Result<ProtectionPlan, ApiError> {
-        let Protect { dry_run, sizes, .. } = request;
+        let Protect { dry_run, sizes, .. } = request.change;
         let prepare = move |core: &Core| {
             let view = core.view();
             let settings = updated(&view, &request)?;

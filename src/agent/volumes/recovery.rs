@@ -119,6 +119,7 @@ fn prepare(
         copied: at.0,
         age_seconds: now.0.saturating_sub(at.0),
         size: source.volume.size.unwrap_or_default(),
+        in_sync: [].into(),
     }))
 }
 

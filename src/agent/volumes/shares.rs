@@ -29,6 +29,7 @@ pub(crate) async fn check_start(
     generation: Generation,
 ) -> Result<(), Failure> {
     remove_markers(core, storage, replica.app.clone()).await?;
+    super::standby::sync::shared::check_start(core, replica).await?;
     let replica = replica.clone();
     let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
     for path in paths.map_err(|error| Failure::from(error.message))?? {

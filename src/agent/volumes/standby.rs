@@ -3,12 +3,12 @@
 //!
 //! `task` schedules the work on this host's copies, `update` brings one up to date, `preserve` sets it aside if that
 //! would empty it, `quiesce` pauses services while another host copies their volumes, and `promotion` lets users
-//! continue from a copy. [`muster_data_steps`] turns one into the actual volumes.
+//! continue from a copy. `sync` streams the log of PostgreSQL. [`muster_data_steps`] turns one into the actual volumes.
 
 mod preserve;
 mod promotion;
 pub(crate) mod quiesce;
-
+pub(crate) mod sync;
 pub(crate) mod task;
 mod update;
 

@@ -104,6 +104,7 @@ const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/volumes/copy", WRITERS),
     ("/v1/volumes/plan-move", WRITERS),
     ("/v1/volumes/protect", WRITERS),
+    ("/v1/volumes/protect/sync", WRITERS),
     ("/v1/volumes/promote", WRITERS),
     ("/v1/volumes/browse", WRITERS),
     ("/v1/volumes/download", WRITERS),

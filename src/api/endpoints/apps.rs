@@ -92,6 +92,9 @@ pub struct AppDetail {
     /// snapshot was rolled back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Why `sync` does not protect the commits of its databases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reduced_protection: Vec<String>,
     /// The snapshot that the current revision takes or restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotStatus>,

@@ -6,6 +6,7 @@ mod missing;
 mod protection;
 mod recovery;
 pub(crate) mod snapshots;
+mod sync;
 mod tasks;
 pub(crate) mod witness;
 
@@ -21,6 +22,7 @@ pub use self::files::*;
 pub use self::missing::*;
 pub use self::protection::*;
 pub use self::recovery::*;
+pub use self::sync::*;
 pub use self::tasks::*;
 use crate::client::CLUSTER_TIMEOUT;
 use crate::handler::RequestContext;
@@ -59,6 +61,10 @@ endpoints! {
         /// Changes the default for standby copies and the included paths, or only returns the effects.
         fn protect(principal: &Principal, request: Protect) -> ProtectionPlan, unsupported: "protect all data" {
             POST "/v1/volumes/protect", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Like `protect`, but also sets whether the commits of PostgreSQL services wait for the host of a copy.
+        fn protect_sync(principal: &Principal, request: ProtectSync) -> ProtectionPlan, unsupported: "keep databases in sync" {
+            POST "/v1/volumes/protect/sync", Change, timeout: COPY_TIMEOUT;
         }
         /// Lets a volume of a failed host continue from a standby copy, or only returns what would be lost.
         fn promote_volume(principal: &Principal, request: PromoteVolume) -> VolumePromoted {
@@ -102,6 +108,9 @@ pub struct ClusterVolumes {
     /// and members do not get it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves: Option<Vec<MoveStatus>>,
+    /// The PostgreSQL services whose data has `sync`. Members get those of their projects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub databases: Vec<DatabaseSync>,
 }
 
 /// The move of a volume or folder.
@@ -234,7 +243,7 @@ pub struct VolumeCopied {
 pub struct PromoteVolume {
     /// Name in Docker.
     pub volume: String,
-    /// Name of the host with the copy; `None` means the newest copy.
+    /// Name of the host with the copy; `None` means the one that is in sync, or else the newest.
     #[serde(default)]
     pub host: Option<String>,
     /// Only return what would be lost.
@@ -261,6 +270,9 @@ pub struct VolumePromoted {
     pub age_seconds: u64,
     /// Size of the copy in bytes.
     pub size: u64,
+    /// The databases, such as `shop/db`, whose later commits that host is known to have as well.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub in_sync: BTreeSet<String>,
 }
 
 /// A request to create a volume with the content of a tar stream.
@@ -289,6 +301,7 @@ async fn volumes(cx: RequestContext) -> Response {
         }
         // Only operators move data, and the reason for a failure can name containers of other projects.
         all.moves.take_if(|_| cx.permissions.is_member());
+        all.databases.retain(|database| cx.permissions.sees(&database.app));
         all
     }))
 }

@@ -66,6 +66,7 @@ pub fn detail(replicas: Vec<ReplicaView>, services: Vec<ServiceView>) -> AppDeta
         watched: Vec::new(),
         failed,
         warnings: Vec::new(),
+        reduced_protection: Vec::new(),
         snapshot: None,
     }
 }

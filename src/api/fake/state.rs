@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use super::FakeRecovery;
 use crate::{
-    AdoptProject, Advice, ApiError, AttachRequest, ClusterEvent, CopyRequest, ExecRequest,
-    FillVolume, Finding, ForwardRequest, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
-    OwnCertificateView, Principal, ProviderView, Refusal, RestoreRequest, RestoreVolumes,
-    RolloutView, RunView, SetAcme, SetBackups, StartRun, StoreRequest, SubmitRequest,
+    AdoptProject, Advice, ApiError, AttachRequest, ClusterEvent, CopyRequest, DatabaseSync,
+    ExecRequest, FillVolume, Finding, ForwardRequest, HostChange, HostNote, LogLine, LogsQuery,
+    OperatorView, OwnCertificateView, Principal, ProtectSync, ProtectionPlan, ProviderView,
+    Refusal, RestoreRequest, RestoreVolumes, RolloutView, RunView, SetAcme, SetBackups, StartRun,
+    StoreRequest, SubmitRequest,
 };
 use muster_docker::fake::FakeTree;
 use muster_docker::{Answer, BuildImage};
@@ -104,6 +105,12 @@ pub struct FakeState {
     pub recovery: FakeRecovery,
     /// Whether a standby copy was promoted, which moves all replicas from the first host to the second.
     pub is_promoted: bool,
+    /// The PostgreSQL services with `sync`.
+    pub databases: Vec<DatabaseSync>,
+    /// Responses to `protect`, in order. The last one repeats.
+    pub protection_plans: Vec<ProtectionPlan>,
+    /// All requests to `protect`, oldest first.
+    pub protected: Vec<ProtectSync>,
     /// Images that were pulled.
     pub pulled: BTreeSet<String>,
     /// Pushed images, and their names in the registry.

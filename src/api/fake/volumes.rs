@@ -4,8 +4,9 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::{
-    ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
-    RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
+    ApiError, ClusterVolumes, CopyVolume, DatabaseSync, HostVolumes, Principal, PromoteVolume,
+    Protect, ProtectSync, ProtectionPlan, RemoveVolumes, RemovedVolume, VolumeCopied,
+    VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
 use muster_model::{Intent, LocalVolume};
 
@@ -43,7 +44,24 @@ impl Volumes for FakeBackend {
             volumes.extend(matching.map(|(request, _)| volume(&request.name, None)));
             HostVolumes { host: (*host).to_owned(), volumes }
         });
-        Ok(ClusterVolumes { hosts: hosts.collect(), ..ClusterVolumes::default() })
+        let databases = self.state().databases.clone();
+        Ok(ClusterVolumes { hosts: hosts.collect(), databases, ..ClusterVolumes::default() })
+    }
+
+    async fn protect(&self, by: &Principal, request: Protect) -> Result<ProtectionPlan, ApiError> {
+        self.protect_sync(by, request.into()).await
+    }
+
+    async fn protect_sync(
+        &self,
+        _: &Principal,
+        request: ProtectSync,
+    ) -> Result<ProtectionPlan, ApiError> {
+        let mut state = self.require_cluster()?;
+        let plan = state.protection_plans.iter().take(state.protected.len() + 1).next_back();
+        let plan = plan.cloned().ok_or_else(|| ApiError::user("this agent has no plan"))?;
+        state.protected.push(request);
+        Ok(plan)
     }
 
     async fn remove_volumes(
@@ -78,7 +96,13 @@ impl Volumes for FakeBackend {
             state.is_promoted = true;
             state.restart_apps();
         }
+        let databases = self.state().databases.clone();
         Ok(VolumePromoted {
+            in_sync: databases
+                .iter()
+                .filter(|it| it.is_in_sync())
+                .map(DatabaseSync::name)
+                .collect(),
             app: "shop".into(),
             volumes: [request.volume.clone()].into(),
             volume: request.volume,

@@ -116,6 +116,7 @@ pub(crate) async fn run(args: PsArgs, global: ProjectArgs, context: &Context) ->
     for message in detail.services.iter().filter_map(show::scaling) {
         context.printer.say(&message);
     }
+    detail.reduced_protection.iter().for_each(|message| context.printer.warn(message));
     ls::warn_of_conflicts(&detail.summary, context);
     Ok(Outcome::Done)
 }

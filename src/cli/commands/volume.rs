@@ -4,6 +4,7 @@ mod forget;
 pub(crate) mod mv;
 mod promote;
 mod protect;
+mod sync;
 mod witness;
 
 use std::collections::BTreeSet;
@@ -155,6 +156,7 @@ async fn ls(context: &Context) -> CliResult {
             ]
         };
         context.print_list(&rows, |(_, view)| &view.volume.name, &columns, row)?;
+        sync::list(&all.databases, context)?;
     }
     warn_unresponsive(&context.printer, &all.silent);
     Ok(Outcome::Done)

@@ -10,6 +10,7 @@ use crate::object::{
 use crate::service::{is_database, is_global, replicas};
 use crate::unit::Unit;
 use muster_model::Architecture;
+use muster_translate::extensions::preferred_host;
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const NODE_GROUP_LABEL: &str = "muster.dev/node-group";
@@ -68,6 +69,15 @@ pub(crate) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut
     } else if !placement.preferences.is_empty() {
         let reason = "it has a single pod, or one on each node";
         draft.ignored(unit, "deploy.placement.preferences", reason, "");
+    }
+    if unit.service.other.contains_key(preferred_host::KEY) {
+        let reason = "Kubernetes does not move volumes between nodes";
+        draft.ignored(
+            unit,
+            preferred_host::KEY,
+            reason,
+            "add a preferred node affinity to the pod",
+        );
     }
     spec.affinity = (affinity != Affinity::default()).then_some(affinity);
 }

@@ -122,6 +122,7 @@ impl Core {
         self.withdraw_obsolete_pieces(out);
         self.reconcile(now, out);
         self.report_overdue_copies(now, out);
+        self.review_sync(now.wall, out);
         if let Some(at) = self.missing.next_deadline(now.moment) {
             self.replan_at(at);
         }

@@ -103,6 +103,11 @@ impl Fence {
         Self { started: now, ..Self::default() }
     }
 
+    /// Returns true if services may write, or none depends on contact.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open || self.next_check.is_none()
+    }
+
     /// Returns the time of the next check, if this host has such services.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         self.next_check
@@ -220,7 +225,12 @@ impl Fence {
 
     /// Returns the current set of members, and earlier ones that other hosts may still use.
     fn member_sets(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
-        self.former.iter().map(|(_, former)| former).chain([&self.members])
+        self.former_members().chain([&self.members])
+    }
+
+    /// Returns the earlier sets of members.
+    pub(super) fn former_members(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
+        self.former.iter().map(|(_, former)| former)
     }
 
     fn timeouts(&self) -> &'static Timeouts {

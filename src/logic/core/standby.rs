@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Core, Effect, Now};
+use super::{Core, Effect, Now, SyncEvent};
 use crate::volumes::handover::taken_over_by;
 use crate::volumes::moves::{RequestId, Step};
 use crate::volumes::standby::overdue_report;
@@ -35,6 +35,8 @@ pub enum StandbyEvent {
     MoveStep((RequestId, Step), Result<(), String>),
     /// It has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
+    /// It has done or seen something for synchronous replication.
+    Sync(SyncEvent),
     /// A round on the witness has ended with the peer's lease, or with an error.
     Witnessed(Round, Result<Option<Lease>, String>),
 }
@@ -66,12 +68,14 @@ impl Core {
         if !state.is_removed(me) {
             self.update_standbys(out, |report| report.witness = witness);
         }
+        self.step_sync(None, out);
     }
 
     pub(super) fn handle_standby(&mut self, event: StandbyEvent, out: &mut Vec<Effect>) {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
         match event {
             StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
+            StandbyEvent::Sync(event) => return self.step_sync(Some(event), out),
             StandbyEvent::MoveStep(task, result) => {
                 return self.advance_moves(Some((task, result)), false, out);
             }

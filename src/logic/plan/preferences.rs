@@ -1,4 +1,4 @@
-//! Hosts that services prefer because of `devices` or `host-gateway`. Data and constraints take precedence.
+//! Hosts that services prefer because of `x-preferred-host`, `devices` or `host-gateway`. Data and constraints take precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ impl<'a> Planner<'a> {
     /// Sets the preferred hosts of all services.
     pub(super) fn set_preferences(&mut self) {
         self.prefer_devices();
+        self.prefer_named_hosts();
         self.prefer_host_network();
     }
 
@@ -24,6 +25,26 @@ impl<'a> Planner<'a> {
                 && is_member(&target.deployment)
         });
         all.map(|(service, target)| (self.replica(service, 1), target)).collect()
+    }
+
+    /// Returns the host in the `x-preferred-host` of a deployment, if it can take new replicas.
+    pub(super) fn named_host(&self, deployment: &Deployment) -> Option<&'a HostId> {
+        let hosts = self.view.hosts.iter().map(|(id, host)| (*id, host.facts.name.as_str()));
+        let id = deployment.placement.preferred_host.as_ref()?.find(hosts)?;
+        let host = &self.view.hosts[id];
+        let is_usable = host.liveness == Liveness::Alive
+            && host.is_schedulable()
+            && !host.facts.disk_full
+            && schedule::reject_static(deployment, id, host).is_none();
+        is_usable.then_some(id)
+    }
+
+    fn prefer_named_hosts(&mut self) {
+        for (replica, target) in self.members(|it| it.placement.preferred_host.is_some()) {
+            if let Some(host) = self.named_host(&target.deployment) {
+                self.load.prefer(&replica, BTreeSet::from([host.clone()]));
+            }
+        }
     }
 
     /// `/dev/ttyUSB0` is another device on each host. So a single replica starts where `up` ran, and stays there.
@@ -113,10 +134,54 @@ impl<'a> Planner<'a> {
 mod tests {
     use super::*;
     use crate::testing::{Cluster, constraint, deployment, host, host_number, revision, volume};
-    use muster_model::Plan;
+    use muster_model::{Plan, PreferredHost};
 
     fn hosts(plan: &Plan) -> Vec<usize> {
         plan.assignments.iter().map(|assignment| host_number(&assignment.host)).collect()
+    }
+
+    fn preferring(name: &str, host: Option<&str>) -> Deployment {
+        let mut service = deployment(name, 1);
+        service.container.mounts.push(volume(name));
+        service.placement.preferred_host = host.map(|host| PreferredHost {
+            name: host.to_owned(),
+            after_seconds: 0,
+            window: None,
+        });
+        service
+    }
+
+    #[test]
+    fn new_data_of_an_app_goes_to_the_preferred_hosts() {
+        for (of_cache, of_db, expected) in [
+            (None, "name1", [1, 1]),
+            (None, "NAME2", [2, 2]),
+            (None, "h3", [3, 3]),
+            (Some("name2"), "name4", [2, 4]),
+        ] {
+            let services =
+                [("cache", preferring("cache", of_cache)), ("db", preferring("db", Some(of_db)))];
+            assert_eq!(hosts(&Cluster::new(4).deploy(revision(1, &services))), expected);
+        }
+    }
+
+    #[test]
+    fn unusable_preferred_host_is_passed_over_and_attracts_no_existing_data() {
+        let spoilers: [fn(&mut Cluster); 4] = [
+            |cluster| cluster.kill(2),
+            |cluster| cluster.drain(2),
+            |cluster| cluster.change(2, |facts| facts.disk_full = true),
+            |cluster| cluster.change(2, |facts| facts.name = "other".to_owned()),
+        ];
+        for spoil in spoilers {
+            let (mut cluster, mut db) = (Cluster::new(2), preferring("db", Some("name2")));
+            spoil(&mut cluster);
+            assert_eq!(hosts(&cluster.deploy(revision(1, &[("db", db.clone())]))), [1]);
+            cluster.add(2, |_| {});
+            cluster.revive(2);
+            db.container.image = "newer".to_owned();
+            assert_eq!(hosts(&cluster.deploy(revision(2, &[("db", db)]))), [1]);
+        }
     }
 
     fn deploy_with_usb_device(on: &[usize], privileged: bool) -> Vec<usize> {

@@ -15,7 +15,7 @@ use crate::volumes::may_mount;
 use crate::volumes::missing::{has_given_up, lacks};
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
-use crate::volumes::standby::{Group, automatic_successor, groups, successor};
+use crate::volumes::standby::{Group, automatic_successor, groups, successor, sync};
 use muster_model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
@@ -74,6 +74,9 @@ impl<'a> Planner<'a> {
                 None => None,
             };
             if let Some((host, copy)) = found {
+                // A user may ask on the small side of a partition, where nobody knows whether commits still wait.
+                let is_sure = requested.is_none() || self.may_fail_over(&group, &from);
+                let in_sync = is_sure.then(|| sync::in_sync(self.view, host, copy));
                 let takeover = Takeover {
                     number: number + 1,
                     host: host.clone(),
@@ -83,6 +86,7 @@ impl<'a> Planner<'a> {
                     sequence: self.revision.sequence,
                     moved: false,
                     earlier: BTreeSet::new(),
+                    in_sync: in_sync.unwrap_or_default(),
                 };
                 self.fail_over(&group, &takeover);
             }

@@ -3,6 +3,7 @@
 
 mod freshness;
 mod keepers;
+pub mod sync;
 pub mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
 use super::copyable::skip_reason;
 use super::handover::has_left;
+use super::missing::lacks;
 pub use crate::deprecated::standby::*;
 use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
@@ -290,6 +292,7 @@ pub(super) fn strictest(one: StandbyRules, other: StandbyRules) -> StandbyRules 
         copies: one.copies.max(other.copies),
         every: one.every.min(other.every),
         auto: one.auto && other.auto,
+        sync: one.sync || other.sync,
     }
 }
 
@@ -328,8 +331,8 @@ pub fn written_groups(
     all.filter(|group| writes(own, deployment, group) || is_linked(group)).collect()
 }
 
-/// Returns the newest copy from which the volumes can continue, optionally only on one host. `from` had the volumes,
-/// and `number` counts earlier takeovers.
+/// Returns the copy from which the volumes can continue, optionally only on one host: one that is in sync, or else the
+/// newest. `from` had the volumes, and `number` counts earlier takeovers.
 pub fn successor<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
@@ -359,7 +362,10 @@ pub fn successor<'a>(
     };
     let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
     let copies = copies.map(|(host, _, copy)| (host, copy));
-    copies.max_by_key(|(host, copy)| (copy.at, *host))
+    // A failed disk ends a session, and with it all updates. So that log reaches further than copies of about its age.
+    let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
+    let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
+    copies.max_by_key(|(host, copy)| (sync::in_sync(view, host, copy).len(), reach(copy), *host))
 }
 
 /// Returns the host with a volume that has continued from a copy, by the latest plan that knows of this.

@@ -73,6 +73,8 @@ pub struct Round {
 pub struct Leases {
     /// Start of the last round that allowed this host to write.
     pub(crate) renewed: Option<Moment>,
+    /// The [`Lease::sync`] of that round.
+    sync: u64,
     /// The last successful round.
     last: Option<Round>,
     /// The peer's lease, and when it was first read.
@@ -106,6 +108,7 @@ impl Leases {
                 || silent.is_some_and(|(lost, age)| now.since(lost).min(age) >= CLAIM_DELAY);
             lease.takeovers = numbers(unacknowledged(state, peer));
             lease.writers = own.writers.iter().map(hash).collect();
+            lease.sync = own.sync.ledger.sequence;
         }
         Some(Round { witness, lease, started: now })
     }
@@ -165,8 +168,13 @@ impl Leases {
             }
         }
         if self.problem.is_none() {
-            self.renewed = Some(round.started);
+            (self.renewed, self.sync) = (Some(round.started), round.lease.sync);
         }
+    }
+
+    /// Returns the [`Lease::sync`] of this host that any takeover would read, and that of the peer.
+    pub(crate) fn sync_sequences(&self) -> (u64, u64) {
+        (self.sync, self.seen.as_ref().map_or(0, |(theirs, _)| theirs.sync))
     }
 
     /// Returns how long the peer's lease has not changed, if the witness works.

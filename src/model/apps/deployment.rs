@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Affinity, Attachment, Autoscale, Checks, ContainerRequest, ContainerSpec, EndpointMode,
-    FileSpec, Gang, Hold, HostId, LanPlacement, Mount, MountSource, NetworkName, PublishedPort,
-    RolloutOrder, Route, ServiceName, ServiceRules, UpdatePolicy, UpdateRules, Vertical,
-    is_system_path, sha256_hex,
+    FileSpec, Gang, Hold, HostId, LanPlacement, Mount, MountSource, NetworkName, PreferredHost,
+    PublishedPort, RolloutOrder, Route, ServiceName, ServiceRules, UpdatePolicy, UpdateRules,
+    Vertical, is_system_path, sha256_hex,
 };
 
 /// A Compose service with its replicas.
@@ -268,6 +268,9 @@ pub struct Placement {
     /// Attributes such as `node.labels.zone` over which to distribute replicas, most important first.
     #[serde(default)]
     pub spread: Vec<String>,
+    /// The host that comes before all others (`x-preferred-host`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred_host: Option<PreferredHost>,
     /// Maximum number of replicas of this deployment per host.
     #[serde(default)]
     pub max_replicas_per_host: Option<u32>,

@@ -9,6 +9,7 @@ pub(crate) mod job;
 pub(crate) mod move_backoff;
 pub(crate) mod plan;
 pub(crate) mod pod;
+pub(crate) mod preferred_host;
 pub(crate) mod replica_templates;
 pub(crate) mod revision;
 pub(crate) mod rollout;

@@ -65,6 +65,7 @@ pub(crate) fn merge_pod<'a>(
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
+        all.preferred_host = all.preferred_host.take().or_else(|| more.preferred_host.clone());
         all.platform = all.platform.take().or_else(|| more.platform.clone());
     }
     Cow::Owned(whole)

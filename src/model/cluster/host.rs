@@ -96,6 +96,9 @@ pub struct HostFacts {
     /// Whether it completes the move of a volume that no container mounts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub completes_moves: bool,
+    /// Whether it takes part in [synchronous replication](crate::HostSync).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub syncs: bool,
     /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
@@ -132,6 +135,9 @@ pub struct HostFacts {
     /// Whether it enforces [`Egress`](crate::Egress). The containers of older agents reach everything.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricts_egress: bool,
+    /// Whether it knows [preferred hosts](crate::PreferredHost), and fetches data that has failed over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_back: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -255,6 +261,7 @@ impl HostFacts {
             secret_variables: true,
             standbys: true,
             completes_moves: true,
+            syncs: true,
             sets_aside: true,
             docker_api: true,
             lan_networks: true,
@@ -267,6 +274,7 @@ impl HostFacts {
             saves_apps: true,
             takes_snapshots: true,
             restricts_egress: true,
+            fails_back: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),
             missing_data: BTreeMap::new(),

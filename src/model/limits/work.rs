@@ -139,8 +139,11 @@ fn check_lengths(deployment: &Deployment) -> Result<(), Limit> {
     let steps = deployment.autoscale.iter().flat_map(|it| [it.up.steps.len(), it.down.steps.len()]);
     let mut short_lists = steps.chain([placement.spread.len()]);
     Limit::ShortList.unless(short_lists.all(|length| length <= SHORT_LIST_MAX))?;
-    let window = deployment.auto_update.window.as_ref();
-    Limit::ScheduleLength.unless(window.is_none_or(|text| text.len() <= SCHEDULE_BYTES_MAX))?;
+    let preferred = placement.preferred_host.as_ref();
+    Limit::Name.unless(preferred.is_none_or(|host| host.name.len() <= NAME_MAX))?;
+    let mut windows =
+        deployment.auto_update.window.iter().chain(preferred.and_then(|host| host.window.as_ref()));
+    Limit::ScheduleLength.unless(windows.all(|text| text.len() <= SCHEDULE_BYTES_MAX))?;
     let mut templates = deployment.containers().filter_map(|it| it.templates.as_ref());
     Limit::Name.unless(templates.all(|it| it.service.as_str().len() <= NAME_MAX))?;
     let mut rules = deployment.routes.iter().filter_map(|route| route.rule.as_ref());

@@ -11,3 +11,4 @@ pub(crate) mod moves;
 pub(crate) mod snapshots;
 pub(crate) mod standby;
 pub(crate) mod standby_rules;
+pub(crate) mod sync;

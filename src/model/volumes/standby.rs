@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, HostId, HostMoves, ReplicaId, SnapshotReport, Version, WallSeconds};
+use crate::{
+    AppName, CopyLog, HostId, HostMoves, HostSync, ReplicaId, SnapshotReport, Version, WallSeconds,
+};
 
 /// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -61,6 +63,9 @@ pub struct HostStandbys {
     /// This host's moves. Stored alongside [`Self::handed_over`] so that a move commits atomically.
     #[serde(default, skip_serializing_if = "HostMoves::is_unused")]
     pub moves: HostMoves,
+    /// Its part in synchronous replication.
+    #[serde(default, skip_serializing_if = "HostSync::is_unused")]
+    pub sync: HostSync,
 }
 
 /// A host's announcement that it may take over from its peer through a witness.
@@ -98,6 +103,9 @@ pub struct Lease {
     pub takeovers: BTreeMap<u64, u64>,
     /// This host's [`HostStandbys::writers`].
     pub writers: BTreeSet<u64>,
+    /// The sequence of this host's [`HostSync::ledger`].
+    #[serde(default)]
+    pub sync: u64,
 }
 
 /// A copy of volumes that belong together, from one moment.
@@ -127,13 +135,16 @@ pub struct StandbyCopy {
     /// The id that each volume has on its host. Older hosts report none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<String, u64>,
+    /// The logs that its host receives as well, by [database](crate::database_name).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub logs: BTreeMap<String, CopyLog>,
 }
 
 impl StandbyCopy {
     /// Returns an empty copy of the volumes on a host, after `number` takeovers.
     pub fn new(volumes: BTreeSet<String>, from: HostId, at: WallSeconds, number: u64) -> Self {
-        let ids = BTreeMap::new();
-        Self { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0, sequence: 0, ids }
+        let (ids, logs) = (BTreeMap::new(), BTreeMap::new());
+        Self { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0, sequence: 0, ids, logs }
     }
 }
 
@@ -158,6 +169,9 @@ pub struct Takeover {
     /// Hosts that lost the volume in earlier takeovers, and had not set their copies aside by this one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier: BTreeSet<HostId>,
+    /// The [databases](crate::database_name) of which the new host had every confirmed commit.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub in_sync: BTreeSet<String>,
 }
 
 impl Takeover {

@@ -12,11 +12,14 @@ pub struct StandbyRules {
     /// Whether a copy takes over by itself when the volume's host has failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub auto: bool,
+    /// Whether PostgreSQL confirms a commit only once the host of a copy has it, too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sync: bool,
 }
 
 impl Default for StandbyRules {
     fn default() -> Self {
-        Self { copies: 1, every: 300, auto: false }
+        Self { copies: 1, every: 300, auto: false, sync: false }
     }
 }
 

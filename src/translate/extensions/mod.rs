@@ -11,6 +11,7 @@ pub mod egress;
 pub(crate) mod gang;
 pub(crate) mod health;
 pub mod ingress;
+pub mod preferred_host;
 pub mod reload;
 pub(crate) mod rollout;
 pub(crate) mod sops;

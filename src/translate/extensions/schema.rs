@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Returns each key with its schema.
-pub(crate) fn keys() -> [(&'static str, &'static Value); 14] {
+pub(crate) fn keys() -> [(&'static str, &'static Value); 15] {
     [
         (affinity::KEY, &affinity::FORMAT.schema),
         (autoscale::KEY, &autoscale::FORMAT.schema),
@@ -15,6 +15,7 @@ pub(crate) fn keys() -> [(&'static str, &'static Value); 14] {
         (gang::KEY, &gang::FORMAT.schema),
         (health::KEY, &health::FORMAT.schema),
         (ingress::KEY, &ingress::extension::FORMAT.schema),
+        (preferred_host::KEY, &preferred_host::FORMAT.schema),
         (reload::KEY, &reload::FORMAT.schema),
         (rollout::KEY, &rollout::FORMAT.schema),
         (sops::KEY, &sops::FORMAT.schema),

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::format::{Format, fields};
-use super::scalars::{DURATION, choice, integer, scalar, schema};
+use super::scalars::{DURATION, boolean, choice, integer, scalar, schema};
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::{MountType, Project, parse_duration};
 use muster_model::limits::STANDBY_COPIES;
@@ -19,9 +19,14 @@ const REMEDY: &str = "use something like `x-standby: {copies: 1, every: 5m, fail
 const INTERVAL_RANGE: RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
 pub(crate) static FORMAT: LazyLock<Format<StandbyRules>> = LazyLock::new(|| {
-    let rules =
-        |Standby { copies, every, failover }| StandbyRules { copies, every, auto: failover };
-    let format = Standby::format(REMEDY).strict().map(rules);
+    let format = Standby::format(REMEDY).strict().then(|standby, value, at| {
+        let Standby { copies, every, failover, sync } = standby;
+        if sync && !failover && value.get("failover").is_some() {
+            let remedy = "remove `failover`, or `sync`";
+            return at.fail("failover", "`sync` needs `failover: auto`", remedy);
+        }
+        Some(StandbyRules { copies, every, auto: failover || sync, sync })
+    });
     format.switchable().nullable().describe("copies of a volume or a bind mount on other hosts")
 });
 
@@ -33,6 +38,8 @@ fields! {
         every: u64 = seconds().or("5m"),
         /// `auto`: a copy takes over by itself after the volume's host has failed
         failover: bool = choice("a failover mode", &[("auto", true), ("manual", false)]).or("manual"),
+        /// PostgreSQL confirms a commit only once the host of a copy has it, too; implies `failover: auto`
+        sync: bool = boolean().or(false),
     }
 }
 
@@ -116,9 +123,25 @@ mod tests {
             (json!({"copies": 2, "every": "1m30s", "failover": "auto"}), 2, 90, true),
             (json!({"failover": "manual"}), 1, 300, false),
         ] {
-            assert_eq!(FORMAT.parse(KEY, &value).0, Some(StandbyRules { copies, every, auto }));
+            let rules = StandbyRules { copies, every, auto, sync: false };
+            assert_eq!(FORMAT.parse(KEY, &value).0, Some(rules));
         }
         assert_eq!(FORMAT.parse(KEY, &json!(false)), (None, Vec::new()));
+    }
+
+    #[test]
+    fn sync_implies_automatic_failover() {
+        let rules = StandbyRules { auto: true, sync: true, ..StandbyRules::default() };
+        for value in [json!({"sync": true}), json!({"sync": "true", "failover": "auto"})] {
+            assert_eq!(FORMAT.parse(KEY, &value), (Some(rules), Vec::new()));
+        }
+        for (failover, reason) in
+            [("manual", "`sync` needs `failover: auto`"), ("no", "`no` is not a failover mode")]
+        {
+            let (rules, problems) = FORMAT.parse(KEY, &json!({"sync": true, "failover": failover}));
+            let reasons = Vec::from_iter(problems.iter().map(|problem| problem.reason.as_str()));
+            assert_eq!((rules, reasons), (None, vec![reason]));
+        }
     }
 
     #[test]

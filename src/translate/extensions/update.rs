@@ -64,11 +64,11 @@ fn level() -> Format<UpdateLevel> {
     choice("an update level", &UpdateLevel::ALL).shorthand(json!({"const": false}), off)
 }
 
-fn delay() -> Format<u64> {
+pub(super) fn delay() -> Format<u64> {
     duration(0..=UPDATE_DELAY_MAX.as_secs() * 1000, "a duration of up to 365 days")
 }
 
-fn window() -> Format<String> {
+pub(super) fn window() -> Format<String> {
     Format::new(json!({"type": "string"}), |value, at| {
         let text = display(value);
         match text.parse::<UpdateWindow>() {

@@ -287,11 +287,12 @@ fn misspelt_and_misplaced_extension_keys_are_reported() {
     let mount = json!({"type": "volume", "source": "data", "target": "/data", "x-Standby": true});
     let service = json!({
         "image": "x", "volumes": [mount], "x-ingres": "a.de", "x-standby": true, "x-casaos": {},
+        "deploy": {"x-preferred-host": "h1"},
     });
     let file = json!({
         "name": "app",
         "services": {"db": service},
-        "volumes": {"data": {"x-stanby": true, "x-backup": false}},
+        "volumes": {"data": {"x-stanby": true, "x-backup": false, "x-preferred-host": "h1"}},
         "x-backups": {"image": "x"},
     });
     let notes = translate(&project(file), &context()).notes;
@@ -302,8 +303,10 @@ fn misspelt_and_misplaced_extension_keys_are_reported() {
         [
             ("services.db.x-ingres", "did you mean `x-ingress`?"),
             ("services.db.x-standby", "set it on a volume or a bind mount"),
+            ("services.db.deploy.x-preferred-host", "set it directly on the service"),
             ("services.db.volumes[0].x-Standby", "did you mean `x-standby`?"),
             ("volumes.data.x-stanby", "did you mean `x-standby`?"),
+            ("volumes.data.x-preferred-host", "set it directly on the service"),
         ]
     );
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::databases::with_commits;
 use super::outage::{Outage, minor, severe};
 use crate::format_age;
 use muster_api::{Impact, ImpactKind};
@@ -121,10 +122,12 @@ fn loss(outage: &Outage<'_>, name: &str) -> Impact {
             )
         }
     };
-    if let Some((keeper, copy)) = outage.group(name).and_then(|group| outage.standby(&group)) {
+    if let Some(group) = outage.group(name)
+        && let Some(standby @ (keeper, copy)) = outage.standby(&group)
+    {
         let keeper = outage.view.host_name(keeper);
         let impact = since(copy.at, &format!("its standby copy on `{keeper}`"));
-        return Impact { to: Some(keeper), ..impact };
+        return with_commits(outage, &group, standby, Impact { to: Some(keeper), ..impact });
     }
     let backups = outage.view.state.backups().filter_map(|(host, report)| {
         report.volumes.get(name).filter(|_| host == outage.host)?.last

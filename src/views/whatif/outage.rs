@@ -48,6 +48,7 @@ pub(super) fn minor(kind: ImpactKind, subject: impl ToString, detail: impl Into<
         severe: false,
         to: None,
         lost_seconds: None,
+        in_sync: Vec::new(),
         remedy: None,
     }
 }

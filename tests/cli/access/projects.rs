@@ -69,6 +69,29 @@ fn deployer_works_in_one_project_and_sees_no_other() {
     });
 }
 
+#[test]
+fn member_sees_the_reduced_protection_of_its_own_database_only() {
+    isolated(|| {
+        let host = Host::initialized();
+        let file = "services:\n  db: {image: 'postgres:17', volumes: ['data:/var/lib/postgresql/data']}\n\
+                    volumes: {data: {x-standby: {sync: true}}}\n";
+        host.sandbox.write("db.yaml", file);
+        for app in ["blog", "shop"] {
+            host.succeeds(&format!("-p {app} -f db.yaml up -d"));
+        }
+        let anna = member(&host, "anna", "viewer");
+        wait_until("both databases are listed", || {
+            let list = host.succeeds("volume ls").stdout;
+            list.contains("blog/db") && list.contains("shop/db")
+        });
+        for command in ["volume ls", "volume ls --json"] {
+            let list = anna.succeeds(command).stdout;
+            assert!(list.to_lowercase().contains("database") && !list.contains("blog"), "{list}");
+        }
+        anna.run("ps").assert_exit(0, "warning: the protection is reduced");
+    });
+}
+
 fn check_project_isolation(host: &Host, anna: &Sandbox) {
     anna.write("root.yaml", &web("privileged: true"));
     for command in ["-f root.yaml plan", "-f root.yaml up"] {

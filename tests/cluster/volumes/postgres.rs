@@ -1,4 +1,11 @@
-//! Two real PostgreSQL servers never run on one data directory, however they reach it.
+//! Real PostgreSQL servers. Two never run on one data directory, however they reach it. The modules test synchronous
+//! standby copies.
+
+mod cuts;
+mod database;
+mod setups;
+mod sync;
+mod traps;
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! The host of the agent's steps: a fake engine with [`Contents`](super::contents::Contents), and the real core.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -317,6 +317,18 @@ impl Host for Agent {
             Ok(Some(StoredCopy { state: state.clone(), present: present.cloned().collect() }))
         })
         .await
+    }
+
+    async fn install_logs(
+        &self,
+        name: &str,
+        copy: &StoredCopy,
+    ) -> Result<BTreeMap<String, Option<String>>, Failure> {
+        if copy.state.logs.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let (name, copy) = (name.to_owned(), copy.clone());
+        Ok(self.call(move |world, host| world.install_logs(host, (&name, &copy))).await)
     }
 
     async fn remove_copy(&self, name: &str) -> Result<(), Failure> {

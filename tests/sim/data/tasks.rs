@@ -142,7 +142,7 @@ impl World {
     }
 
     fn update_copy(&mut self, host: usize, order: Order) {
-        let Order { app, name, volumes, leftovers, from, number, .. } = order;
+        let Order { app, name, volumes, leftovers, from, number, logs, .. } = order;
         let read = |volume: &String| Some((volume.clone(), self.read(host, &from, volume).ok()?));
         let Some(parts) = volumes.iter().map(read).collect() else { return };
         let spec = VolumeSpec { name: standby(&name), ..VolumeSpec::default() };
@@ -153,7 +153,7 @@ impl World {
             return;
         }
         let at = self.wall(self.index[&from]);
-        let copy = StandbyCopy::new(volumes, from, at, number);
+        let copy = StandbyCopy { logs, ..StandbyCopy::new(volumes, from, at, number) };
         let before = self.contents.copies.insert((host, standby(&name)), (copy.clone(), parts));
         let is_new = before.is_none();
         let kept = before

@@ -96,6 +96,12 @@ impl World {
         if let Operation::Remove { container, .. } = &operation {
             super::invariants::check_drained(self, index, container);
         }
+        if let Operation::Start { container, .. } = &operation
+            && let Err(failure) = self.check_server_restart(index, container)
+        {
+            let finish = AgentEvent::Continue(id, Continuation::Finish(Err(failure)));
+            return self.schedule_on(index, Duration::from_millis(1), finish);
+        }
         let host = &mut self.hosts[index];
         host.engine.tick(now);
         let (after, then) = match operation {
@@ -191,6 +197,10 @@ impl World {
                 Ok(()) => Continuation::Run(run),
                 Err(failure) => Continuation::Finish(Err(failure)),
             },
+            Continuation::Start(container) => match self.check_server_restart(index, &container) {
+                Ok(()) => Continuation::Start(container),
+                Err(failure) => Continuation::Finish(Err(failure)),
+            },
             other => other,
         };
         let engine = &mut self.hosts[index].engine;
@@ -225,11 +235,11 @@ impl World {
         self.event(index, Event::Finished(id, result));
     }
 
-    fn check_start(&self, index: usize, run: &RunReplica) -> Result<(), Failure> {
+    fn check_start(&mut self, index: usize, run: &RunReplica) -> Result<(), Failure> {
         if run.volumes.values().any(|spec| spec.external && !self.has_volume(index, &spec.name)) {
             return Err("an external volume does not exist".to_owned().into());
         }
-        Ok(())
+        self.check_server_start(index, &run.replica)
     }
 
     /// Runs a probe against a container.

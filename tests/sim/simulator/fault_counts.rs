@@ -73,6 +73,8 @@ fault_counts! {
         machines,
         /// Hosts that moved to another subnet.
         renumbered,
+        /// Takeovers that were reported to have lost no commit.
+        complete_takeovers,
         events,
     }
     maxima {
@@ -146,6 +148,7 @@ impl fmt::Display for FaultCounts {
             (self.gangs, "gangs"),
             (self.machines, "machines"),
             (self.renumbered, "hosts with new addresses"),
+            (self.complete_takeovers, "complete takeovers"),
             (self.events, "events"),
         ];
         let nonzero = counts.iter().filter(|(count, _)| *count > 0);

@@ -52,7 +52,8 @@ pub(crate) fn check_invariants(world: &mut World) {
     }
     assert!(on_share.len() <= 1, "the share is written on {on_share:?} at {now:?}");
     for (volume, hosts) in writers {
-        assert!(hosts.len() <= 1, "volume {volume} is written on {hosts:?} at {now:?}");
+        let one = hosts.len() <= 1 || world.postgres.may_overlap;
+        assert!(one, "volume {volume} is written on {hosts:?} at {now:?}");
     }
     for ((replica, generation), hosts) in copies {
         let one = hosts.len() <= 1 || cut;

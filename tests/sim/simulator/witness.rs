@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::volumes::witness::{ID_LABEL, RENEWAL_INTERVAL, Round, settings_name};
-use muster_model::{HostId, Lease, StoredChange, StoredInfo};
+use muster_model::{HostId, Lease, Moment, StoredChange, StoredInfo};
 
 use super::world::{AgentEvent, World};
 
@@ -23,10 +23,15 @@ pub(crate) struct SimWitness {
     pub(crate) is_slow: bool,
     /// An outdated state that all reads return.
     pub(crate) cache: Option<Leases>,
+    /// When the next round begins on each host that is between two rounds.
+    due: BTreeMap<usize, Moment>,
+    /// Hosts whose next round follows the current one at once.
+    hurried: BTreeSet<usize>,
 }
 
 pub(crate) enum RoundStep {
-    Begin,
+    /// Ignored unless a round is still due at this time.
+    Begin(Moment),
     Write(Round),
     Read(Round),
     End(Round, Result<Option<Lease>, String>),
@@ -50,40 +55,59 @@ impl World {
 
     pub(crate) fn start_renewals(&mut self, host: usize) {
         if self.witness.is_used {
-            self.schedule_on(host, Duration::ZERO, AgentEvent::Witness(Box::new(RoundStep::Begin)));
+            self.schedule_round(host, Duration::ZERO);
         }
+    }
+
+    /// Begins the next round of a host without the usual pause.
+    pub(crate) fn hurry_round(&mut self, host: usize) {
+        if self.witness.due.contains_key(&host) {
+            self.schedule_round(host, Duration::ZERO);
+        } else {
+            self.witness.hurried.insert(host);
+        }
+    }
+
+    fn schedule_round(&mut self, host: usize, after: Duration) {
+        let due = self.now + after;
+        self.witness.due.insert(host, due);
+        self.schedule_on(host, after, AgentEvent::Witness(Box::new(RoundStep::Begin(due))));
     }
 
     pub(crate) fn step_round(&mut self, host: usize, step: RoundStep) {
         let next = match step {
-            RoundStep::Begin => {
-                let round = self.hosts[host].core().witness_round(self.rng.next_u64());
-                round.map_or(RoundStep::Begin, RoundStep::Write)
+            RoundStep::Begin(due) if self.witness.due.get(&host) != Some(&due) => return,
+            RoundStep::Begin(_) => {
+                self.witness.due.remove(&host);
+                self.hosts[host].core().witness_round(self.rng.next_u64()).map(RoundStep::Write)
             }
             RoundStep::Write(round) | RoundStep::Read(round)
                 if self.witness.cut.contains(&host) =>
             {
-                RoundStep::End(round, Err("unreachable".to_owned()))
+                Some(RoundStep::End(round, Err("unreachable".to_owned())))
             }
             RoundStep::Write(round) => {
                 let key = (round.witness.clone(), self.hosts[host].id.clone());
                 self.witness.leases.insert(key, round.lease.clone());
-                RoundStep::Read(round)
+                Some(RoundStep::Read(round))
             }
             RoundStep::Read(round) => {
                 let leases = self.witness.cache.as_ref().unwrap_or(&self.witness.leases);
                 let key = round.lease.peer.clone().map(|peer| (round.witness.clone(), peer));
-                RoundStep::End(round, Ok(key.and_then(|key| leases.get(&key).cloned())))
+                Some(RoundStep::End(round, Ok(key.and_then(|key| leases.get(&key).cloned()))))
             }
             RoundStep::End(round, result) => {
                 self.event(host, Event::Standby(Box::new(StandbyEvent::Witnessed(round, result))));
-                RoundStep::Begin
+                None
             }
         };
         let latency =
             Duration::from_millis(self.rng.below(if self.witness.is_slow { 4_000 } else { 50 }));
-        let delay = if matches!(next, RoundStep::Begin) { RENEWAL_INTERVAL } else { latency };
-        self.schedule_on(host, delay, AgentEvent::Witness(Box::new(next)));
+        match next {
+            Some(next) => self.schedule_on(host, latency, AgentEvent::Witness(Box::new(next))),
+            None if self.witness.hurried.remove(&host) => self.schedule_round(host, Duration::ZERO),
+            None => self.schedule_round(host, RENEWAL_INTERVAL),
+        }
     }
 
     /// Cuts a host off from the other hosts and from the witness.

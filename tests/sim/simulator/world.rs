@@ -32,6 +32,7 @@ use super::network::SimNetwork;
 use super::witness::{RoundStep, SimWitness};
 use crate::data::agent::Steps;
 use crate::data::contents::Contents;
+use crate::data::postgres::Postgres;
 use crate::hosts::fleet::Cloud;
 use crate::hosts::write_failures::WriteTracker;
 
@@ -106,6 +107,7 @@ pub(crate) enum SimEvent {
     Deliver { from: usize, to: usize, message: Message },
     Boot { machine: u64 },
     Restart { host: usize },
+    Postgres,
 }
 
 /// An event for one incarnation of an agent. It is dropped if that agent has died.
@@ -132,6 +134,7 @@ pub(crate) struct World {
     pub(crate) fault_counts: FaultCounts,
     /// What the volumes contain.
     pub(crate) contents: Contents,
+    pub(crate) postgres: Postgres,
     /// The fake cloud that provides machines.
     pub(crate) cloud: Cloud,
     /// Whether an engine has changed since the invariants were last checked.
@@ -203,6 +206,7 @@ impl World {
             pool,
             fault_counts: FaultCounts::default(),
             contents: Contents::default(),
+            postgres: Postgres::default(),
             cloud: Cloud::default(),
             dirty: false,
             acknowledged: Vec::new(),
@@ -367,6 +371,7 @@ impl World {
                     self.step_agent(host, event);
                 }
             }
+            SimEvent::Postgres => self.tick_postgres(),
             SimEvent::Boot { machine } => self.boot(machine),
             SimEvent::Restart { host } => self.start_agent(host),
             SimEvent::Deliver { from, to, .. } if self.refuses(to, from) => {
@@ -426,7 +431,7 @@ impl World {
         let host = match item {
             SimEvent::Agent { host, .. } => host,
             SimEvent::Deliver { to, .. } => to,
-            SimEvent::Boot { .. } | SimEvent::Restart { .. } => return None,
+            SimEvent::Boot { .. } | SimEvent::Restart { .. } | SimEvent::Postgres => return None,
         };
         let until = self.hosts[*host].paused_until;
         (until > self.now).then_some(until)

@@ -21,6 +21,7 @@ use muster_model::{Alert, AlertKind, Channel, HostId, Moment, StoredKind, Stored
 use muster_monitoring::alerts::message::Message;
 use muster_monitoring::alerts::send;
 use muster_updates::report::{self, Finding};
+use muster_views::sync::Interruptions;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Half of the minute that monitoring services commonly expect, which leaves time for another host to take over.
@@ -77,6 +78,7 @@ struct AlertSender {
     tracker: Tracker,
     crashes: Crashes,
     failover: FailoverWatch,
+    interruptions: Interruptions,
     usage: UsageWatch,
     /// Heartbeats that are not due: their settings, and when they were last sent.
     heartbeats: BTreeMap<String, (Channel, Moment)>,
@@ -90,6 +92,7 @@ impl AlertSender {
     /// Returns an error when the agent is stopping.
     async fn tick(&mut self, agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now();
+        let mut interruptions = std::mem::take(&mut self.interruptions);
         let query = move |core: &Core| {
             let (channels, open) = load(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
@@ -97,15 +100,21 @@ impl AlertSender {
                 let mut current = problems::cluster_alerts(core, now.wall);
                 let failures = report::failures(core.state());
                 current.extend(failures.iter().map(|it| alert(AlertKind::UpdateFailed, it)));
-                (channels, open, current, problems::restarted(core))
+                let reduced = interruptions.observe(&core.view(), now.moment).into_iter();
+                current.extend(reduced.map(|(database, message)| {
+                    alert(AlertKind::BackupFailing, &(format!("{database}.sync"), message))
+                }));
+                (channels, open, current, problems::restarted(core), interruptions)
             })
         };
-        let Some((channels, saved, current, restarted)) = cluster.core.query(query).await? else {
+        let Some((channels, saved, current, restarted, interruptions)) =
+            cluster.core.query(query).await?
+        else {
             *self = Self::default();
             cluster.failures.clear(|name| name.kind == StoredKind::Channel);
             return Ok(());
         };
-        self.is_active = true;
+        (self.is_active, self.interruptions) = (true, interruptions);
         let looping = self.crashes.observe(now.moment, &restarted);
         // The last alert for a service wins, so crash loops go first.
         let mut found =

@@ -22,6 +22,7 @@ use muster_model::{
 };
 use muster_views::format_age;
 use muster_views::hosts::unknown_host_hint;
+use muster_views::sync::outcomes::promised;
 
 /// Maximum time until the coordinator has planned the change.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -150,7 +151,7 @@ fn prepare(
     }
     let number = group.last_takeover(view);
     let found = successor(view, (revision, group), (from, number), on);
-    let (host, StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
+    let (host, copy @ StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
         let subject = request
             .host
             .as_ref()
@@ -176,6 +177,7 @@ fn prepare(
         copied: at.0,
         age_seconds: now.0.saturating_sub(at.0),
         size: *size,
+        in_sync: promised(view, group, (host, copy)),
     };
     Ok((promoted, host.clone()))
 }

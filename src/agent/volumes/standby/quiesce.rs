@@ -82,6 +82,7 @@ impl Cluster {
             () = tokio::time::sleep(PAUSE_TIMEOUT) => {
                 return Err(format!("it took longer than {} s", PAUSE_TIMEOUT.as_secs()));
             }
+            () = self.sync.silence_of(&request.peer) => return Err("it does not respond".to_owned()),
             () = stop.cancelled() => return Err("the agent is stopping".to_owned()),
         }
         self.check_paused(volumes).await.map(|()| start)

@@ -37,11 +37,12 @@ struct Schedule {
     source: Option<Source>,
 }
 
-/// Identifies what is copied: the volumes, their host and their takeover number.
-type Source = (BTreeSet<String>, HostId, u64);
+/// Identifies what is copied: the volumes, their host, their takeover number, and the sessions whose logs continue it.
+type Source = (BTreeSet<String>, HostId, u64, Vec<u64>);
 
 fn source_of(order: &Order) -> Source {
-    (order.volumes.clone(), order.from.clone(), order.number)
+    let sessions = order.logs.values().map(|log| log.session).collect();
+    (order.volumes.clone(), order.from.clone(), order.number, sessions)
 }
 
 /// Runs until the agent stops.
@@ -116,7 +117,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             // The interval may have become shorter.
             let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
             let has_changed = schedule.source != Some(source_of(&order));
-            if !schedule.is_running && (has_changed || schedule.due.is_none_or(is_due)) {
+            if !schedule.is_running
+                && (cluster.sync.take_long_log(&order.name)
+                    || has_changed
+                    || schedule.due.is_none_or(is_due))
+            {
                 let last = std::mem::replace(
                     schedule,
                     Schedule { is_running: true, ..Schedule::default() },

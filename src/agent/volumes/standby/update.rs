@@ -104,8 +104,10 @@ async fn attempt(
         stored = location.prepare().await?;
     }
     cluster.report_copy(&order.name, stored.clone()).await?;
-    let Order { volumes, from, number, .. } = order.clone();
-    let copy = StandbyCopy::new(volumes, from, WallSeconds(0), number);
+    let Order { volumes, from, number, logs, .. } = order.clone();
+    let copy = StandbyCopy { logs, ..StandbyCopy::new(volumes, from, WallSeconds(0), number) };
+    let at = location.clone();
+    let log_ends = blocking(move || at.log_ends()).await?;
     let mut update =
         Update { cluster, order, location, journal: None, session: None, marks: Vec::new(), copy };
     let mut positions = update.create_parts(stored.as_ref()).await?;
@@ -122,8 +124,10 @@ async fn attempt(
     let (sent, paused_ms, took) = (copy.sent, copy.paused_ms, start.elapsed().as_millis());
     let full_scan = baseline.1.iter().find_map(|position| position.unwatched.as_deref());
     tracing::info!(copy = order.name, sent, paused_ms, took, full_scan, "updated a standby copy");
-    commit(&cluster.core, StandbyEvent::Copied(order.name.clone(), copy)).await?;
+    commit(&cluster.core, StandbyEvent::Copied(order.name.clone(), copy.clone())).await?;
     location.retain_folders(storage, &order.volumes).await?;
+    let active = cluster.sync.active_logs();
+    blocking(move || location.prune_logs(&copy, &log_ends, &active)).await?;
     Ok(Some((baseline, taken)))
 }
 
@@ -168,7 +172,9 @@ impl Update<'_> {
         stored: Option<StandbyCopy>,
         mut positions: Vec<Position>,
     ) -> Result<Option<(Baseline, Instant)>, UpdateError> {
-        let complete = stored.as_ref().filter(|stored| self.has_same_source(stored));
+        // Other logs have to be noted on the disk, even if no file has changed.
+        let complete =
+            stored.as_ref().filter(|it| self.has_same_source(it) && it.logs == self.order.logs);
         let mut attempts = 1;
         let taken = loop {
             let (send, receive) =

@@ -54,6 +54,9 @@ pub struct Impact {
     pub to: Option<String>,
     /// For data with a standby copy or backup: its age in seconds. Later writes would be lost.
     pub lost_seconds: Option<u64>,
+    /// The databases in this data, such as `shop/db`, that are in sync and would lose no commit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub in_sync: Vec<String>,
     /// How to prevent or repair it.
     pub remedy: Option<String>,
 }

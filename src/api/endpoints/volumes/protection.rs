@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Advice;
+use crate::{Advice, DatabaseSync};
 use muster_model::{AppName, SealedRevision};
 
 /// A change of the settings. What it omits stays as it is.
@@ -26,6 +26,25 @@ pub struct Protect {
     pub sizes: bool,
 }
 
+/// A [`Protect`] that can also turn `sync` on or off.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ProtectSync {
+    /// The other settings.
+    #[serde(flatten)]
+    pub change: Protect,
+    /// Whether the commits of PostgreSQL services wait for the host of a copy. Turning it on implies `auto`.
+    pub sync: Option<bool>,
+    /// With `dry_run`: assume that the cluster has a witness, or that it has none.
+    pub witness: Option<bool>,
+}
+
+impl From<Protect> for ProtectSync {
+    fn from(change: Protect) -> Self {
+        Self { change, sync: None, witness: None }
+    }
+}
+
 /// The settings, and what they mean for the data of all running apps.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProtectionPlan {
@@ -35,6 +54,12 @@ pub struct ProtectionPlan {
     pub every: u64,
     /// Whether copies take over by themselves.
     pub auto: bool,
+    /// Whether the commits of PostgreSQL services wait for the host of a copy.
+    pub sync: bool,
+    /// The PostgreSQL services that `sync` already applies to, and those that these settings cannot cover.
+    pub databases: Vec<DatabaseSync>,
+    /// Services with `sync`, such as `shop/db`, of which it is not known yet whether they are PostgreSQL.
+    pub unchecked: Vec<String>,
     /// All paths and volumes that were included or excluded.
     pub choices: BTreeMap<String, bool>,
     /// Whether these differ from the previous settings.

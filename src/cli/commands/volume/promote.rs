@@ -33,7 +33,7 @@ pub(super) struct PromoteArgs {
     /// Name or path, as `muster volume ls` shows it; or an app or a failed host, for all of its data
     #[arg(value_parser = super::data_name)]
     volume: String,
-    /// Host with the copy [default: the one with the newest copy]
+    /// Host with the copy [default: the one that is in sync, or has the newest copy]
     host: Option<String>,
 }
 
@@ -206,7 +206,14 @@ fn describe(found: &VolumePromoted) -> String {
         false => format!("the data that host `{}` set aside at {time}", found.from),
     };
     let names = show::quoted_list(&found.volumes);
-    format!("{names} will continue on host `{}` with {data}", found.host)
+    let mut text = format!("{names} will continue on host `{}` with {data}", found.host);
+    if !found.in_sync.is_empty() {
+        let names = show::quoted_list(&found.in_sync);
+        text += &format!(
+            "; the copy of {names} is in sync and loses no commit, but any other data is up to {age} older"
+        );
+    }
+    text
 }
 
 fn outcome(errors: Vec<CliError>) -> CliResult {

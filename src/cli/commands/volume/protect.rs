@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::data_name;
+use super::{data_name, sync};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use crate::{Context, args};
-use muster_api::{Advice, Protect, ProtectedData, ProtectedSet, ProtectionPlan};
+use muster_api::{Advice, Protect, ProtectSync, ProtectedData, ProtectedSet, ProtectionPlan};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -27,8 +27,15 @@ pub(super) struct ProtectArgs {
     /// Number of other hosts with a copy [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     copies: Option<u32>,
+    /// Let PostgreSQL confirm a commit only once a second host has it, so that a failover loses none. Implies
+    /// `--failover auto`
+    #[arg(long)]
+    sync: bool,
+    /// Turn `--sync` off again, and keep the ordinary copies
+    #[arg(long, conflicts_with = "sync")]
+    no_sync: bool,
     /// Delete the copies of all data without `x-standby`. Included paths are still backed up and moved
-    #[arg(long, conflicts_with_all = ["every", "failover", "copies"])]
+    #[arg(long, conflicts_with_all = ["every", "failover", "copies", "sync"])]
     off: bool,
     /// Include the mounts at or below a path, or an external volume
     #[arg(long, value_name = "PATH", value_parser = data_name)]
@@ -71,13 +78,16 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
     };
     let client = context.client();
     let witness = args.witness.describe();
-    if witness.is_some() && request == Protect::default() {
-        // On its own, `--witness` does not turn copies on.
+    if (witness.is_some() || args.no_sync) && !args.sync && request == Protect::default() {
+        // On their own, `--witness` and `--no-sync` do not turn copies on.
         let is_off =
             client.protect(&Protect { dry_run: true, ..Protect::default() }).await?.changed;
         request.copies = is_off.then_some(0);
     }
-    let plan = client.protect(&Protect { dry_run: true, sizes: true, ..request.clone() }).await?;
+    let sync = (args.sync || args.no_sync).then_some(args.sync);
+    let change = Protect { dry_run: true, sizes: true, ..request.clone() };
+    let plan =
+        send(&ProtectSync { change, sync, witness: args.witness.is_wanted() }, context).await?;
     show_plan(&plan, context)?;
     witness.iter().for_each(|change| context.printer.say(change));
     if args.dry_run {
@@ -97,39 +107,73 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
         context.printer.warn("two hosts only fail over by themselves with `--witness`");
     }
     context.set_interrupt_hint("the hosts keep copying; run the command again to follow them");
-    let mut plan = client.protect(&request).await?;
+    let request = ProtectSync { sync, ..request.into() };
+    let plan = send(&request, context).await?;
     if args.detach {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
-    let (deadline, mut reported) = (Instant::now() + args.timeout, BTreeSet::new());
+    let plan = follow(plan, request, args.timeout, context).await?;
+    finish(&plan, args.sync, context)
+}
+
+/// Older agents only have the route without `sync`.
+async fn send(request: &ProtectSync, context: &Context) -> Result<ProtectionPlan, CliError> {
+    Ok(match request.sync {
+        Some(_) => context.client().protect_sync(request).await?,
+        None => context.client().protect(&request.change).await?,
+    })
+}
+
+/// Waits for the first copies, and with `--sync` for the state of each database.
+async fn follow(
+    mut plan: ProtectionPlan,
+    mut request: ProtectSync,
+    timeout: Duration,
+    context: &Context,
+) -> Result<ProtectionPlan, CliError> {
+    let (deadline, mut stuck) = (Instant::now() + timeout, Duration::ZERO);
+    let mut reported = BTreeSet::new();
+    request.change.dry_run = true;
+    let mut report = |line: String| {
+        if reported.insert(line.clone()) {
+            context.printer.say(&line);
+        }
+    };
     loop {
         for set in plan.sets.iter().filter(|set| !set.copies_on.is_empty()) {
             let names =
                 set.data.iter().filter(|data| data.included == Some(true)).map(|data| &data.name);
             let verb = if set.done { "copied" } else { "copying" };
-            let line = format!(
+            report(format!(
                 "{verb} {} to {}",
                 show::quoted_list(names),
                 show::quoted_list(&set.copies_on)
-            );
-            if reported.insert(line.clone()) {
-                context.printer.say(&line);
-            }
+            ));
         }
-        let Some(set) = plan.sets.iter().find(|set| !set.done && set.problem.is_none()) else {
-            break;
-        };
-        if Instant::now() > deadline {
-            return Err(CliError::user(format!(
-                "the settings are stored, but {} is not done yet",
-                show::quoted_list(&set.apps)
-            ))
-            .hint("run the command again to keep waiting, or check `muster doctor`"));
+        let is_late = Instant::now() > deadline;
+        match plan.sets.iter().find(|set| !set.done && set.problem.is_none()) {
+            Some(set) if is_late => {
+                return Err(CliError::user(format!(
+                    "the settings are stored, but {} is not done yet",
+                    show::quoted_list(&set.apps)
+                ))
+                .hint("run the command again to keep waiting, or check `muster doctor`"));
+            }
+            Some(_) => {}
+            None if request.sync == Some(true)
+                && !is_late
+                && sync::is_worth_waiting(&plan, stuck) =>
+            {
+                sync::progress(&plan, stuck).for_each(&mut report);
+                if !sync::is_catching_up(&plan) {
+                    stuck += POLL_INTERVAL;
+                }
+            }
+            None => return Ok(plan),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        plan = client.protect(&Protect { dry_run: true, ..request.clone() }).await?;
+        plan = send(&request, context).await?;
     }
-    finish(&plan, context)
 }
 
 fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
@@ -184,6 +228,7 @@ fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
     context
         .printer
         .say(&format!("{} default: {settings}", if plan.changed { "new" } else { "current" }));
+    sync::show_plan(plan, context);
     Ok(())
 }
 
@@ -195,7 +240,7 @@ fn explain(set: &ProtectedSet, cause: Option<&Advice>) -> Option<Advice> {
     })
 }
 
-fn finish(plan: &ProtectionPlan, context: &Context) -> CliResult {
+fn finish(plan: &ProtectionPlan, needs_sync: bool, context: &Context) -> CliResult {
     context.print_if_json(plan)?;
     let all = plan.sets.iter().flat_map(|set| {
         set.data.iter().map(|data| data.included == Some(true) && !set.copies_on.is_empty())
@@ -205,10 +250,21 @@ fn finish(plan: &ProtectionPlan, context: &Context) -> CliResult {
         "the settings are stored; {n_copied} of {} volumes and paths have a standby copy",
         all.count()
     ));
-    match plan.sets.iter().find_map(|set| explain(set, set.problem.as_ref())) {
-        Some(Advice { message, hint }) => {
-            Err(CliError::user(message).hint(hint.unwrap_or_default()))
+    let safe = plan.databases.iter().filter(|database| needs_sync && database.is_in_sync());
+    safe.for_each(|database| context.printer.say(&database.to_string()));
+    let problem = plan.sets.iter().find_map(|set| explain(set, set.problem.as_ref()));
+    let mut errors =
+        Vec::from_iter(problem.map(|Advice { message, hint }| {
+            CliError::user(message).hint(hint.unwrap_or_default())
+        }));
+    if needs_sync {
+        let failures = sync::failures(plan);
+        if !failures.is_empty() && n_copied > 0 {
+            context
+                .printer
+                .say("ordinary copies go on, with which a failover loses the latest writes");
         }
-        None => Ok(Outcome::Done),
+        errors.extend(failures);
     }
+    if errors.is_empty() { Ok(Outcome::Done) } else { Err(CliError::all(errors)) }
 }

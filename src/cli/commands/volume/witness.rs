@@ -34,6 +34,11 @@ impl WitnessArgs {
         })
     }
 
+    /// Returns whether the cluster will have a witness, if that is to change.
+    pub(super) fn is_wanted(&self) -> Option<bool> {
+        self.witness.as_deref().map(|location| location != SetWitness::NONE)
+    }
+
     /// Makes the requested change, if there is one, and returns the cluster's witness.
     pub(super) async fn apply(&self, context: &Context) -> Result<WitnessView, CliError> {
         let Some(location) = self.witness.clone() else {

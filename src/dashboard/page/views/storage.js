@@ -19,6 +19,16 @@ function volumeState({ containers, apps, used_on: usedOn, spare, about }) {
   return { tone: "idle", label: apps.length ? "not mounted" : "unused" };
 }
 
+const SYNC_TONES = { in_sync: "good", catching_up: "busy", behind: "warn", declined: "warn" };
+
+const DATABASE_COLUMNS = {
+  Database: ({ app, service }) => html`<a href=${href("apps", app)}>${app}/${service}</a>`,
+  State: ({ state, reason }) => html`<${Badge} tone=${SYNC_TONES[state] ?? "warn"} label=${state.replace("_", " ")} />
+    ${reason && html`<p class="hint"><${Text} text=${reason} /></p>`}`,
+  Host: ({ host }) => host,
+  Standby: ({ standby }) => standby,
+};
+
 const failed = (reason) => html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${reason} /></p>`;
 
 function lastBackup(backups, { host, name }) {
@@ -81,6 +91,9 @@ export function Storage({ me }) {
         <${Table} label="Volumes" columns=${columns} empty="No app has a volume" rows=${current} />`}
       <//>
     <//>
+    ${volumes.data?.databases && html`<${Card} title="Synchronous copies">
+      <${Table} label="Synchronous copies" columns=${DATABASE_COLUMNS} rows=${volumes.data.databases} />
+    <//>`}
     ${seesCluster(me) && html`<${Card} title="Backups" actions=${mayChange && settings && html`<a class="button" href=${href("backups")}>Browse backups</a>`}>
       <${Loaded} from=${backups}>${(data) => html`
         ${data.apps?.map(({ app, unfinished_restore: command }) => command && html`

@@ -77,7 +77,11 @@ impl Planner<'_> {
             let host = place_all(parts, bundle.bound.as_ref(), running, view, load);
             host.filter(|host| view.hosts[host].is_schedulable()).cloned()
         });
-        let fits = host.is_some();
+        // The services of a bound bundle stay with their data, whichever host they prefer.
+        let placed = if bundle.bound.is_some() { services } else { &all };
+        let mut named =
+            placed.iter().filter_map(|it| self.named_host(&members[*it].target.deployment));
+        let fits = host.as_ref().is_some_and(|host| named.all(|named| named == host));
         if fits {
             (bundle.services, bundle.chosen) = (all, host);
         }

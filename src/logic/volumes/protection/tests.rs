@@ -83,7 +83,7 @@ fn file_overrides_the_default() {
     let rules = |file| survey(&Cluster::running(2, file), &[]).sets[0].rules;
     let mut file = shop(1, &[volume("db"), bind(DATA)]);
     assert_eq!(rules(choosing(file.clone(), "shop_db", DataChoice::Exclude)), None);
-    let own = Some(StandbyRules { copies: 2, every: 3600, auto: true });
+    let own = Some(StandbyRules { copies: 2, every: 3600, auto: true, sync: false });
     file.volumes.get_mut("db").unwrap().standby = own;
     assert_eq!(rules(file), own);
 }

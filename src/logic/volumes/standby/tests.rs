@@ -27,7 +27,7 @@ fn volumes_of_services_that_share_data_are_copied_together() {
     let [group] = found.as_slice() else { panic!("{found:?}") };
     assert!(group.volumes.keys().eq(["shop_data", "shop_wal"]));
     assert!(group.services.iter().eq(&["db", "reader"].map(ServiceName::from)));
-    assert_eq!(group.rules, StandbyRules { copies: 2, every: 60, auto: true });
+    assert_eq!(group.rules, StandbyRules { copies: 2, every: 60, auto: true, sync: false });
 }
 
 #[test]

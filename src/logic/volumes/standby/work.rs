@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Group, SUFFIX, groups, keepers};
+use super::{Group, SUFFIX, groups, keepers, sync};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
@@ -15,7 +15,7 @@ use crate::volumes::missing::lacks;
 use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{last_run, moves, planned_revision};
 use muster_model::{
-    AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
+    AppName, CopyLog, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
     WallSeconds, is_path_name, is_within,
 };
 
@@ -45,6 +45,8 @@ pub struct Order {
     pub tolerance: Duration,
     /// Number of takeovers before.
     pub number: u64,
+    /// The logs that continue a copy which begins now, by database.
+    pub logs: BTreeMap<String, CopyLog>,
 }
 
 /// A volume of this host that continues elsewhere.
@@ -346,5 +348,6 @@ fn order(
         every: if is_leaving { SHUTDOWN_INTERVAL } else { Duration::from_secs(group.rules.every) },
         tolerance: Duration::from_secs(group.rules.tolerance()),
         number,
+        logs: sync::logs(view, group, from),
     }
 }

@@ -3,21 +3,36 @@
 use super::EventDraft;
 use muster_api::ClusterEventKind;
 use muster_logic::view::ClusterView;
-use muster_model::{AppName, Takeover};
+use muster_model::{AppName, Liveness, Takeover, WallSeconds};
 use muster_views::format_age;
+use muster_views::sync::outcomes::Outcomes;
 
+/// Returns `None` until the new host has checked the logs of the databases.
 pub(super) fn takeover_event(
     view: &ClusterView<'_>,
     app: &AppName,
-    volume: &str,
-    takeover: &Takeover,
-) -> EventDraft {
+    (volume, takeover): (&String, &Takeover),
+    now: WallSeconds,
+) -> Option<EventDraft> {
+    let outcomes = Outcomes::of(view, app, [(volume, takeover)]).only(app);
+    if outcomes.is_awaited(takeover, now) {
+        return None;
+    }
     let [host, from] = [&takeover.host, &takeover.from].map(|host| view.host_name(host));
-    let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
-    let message = format!(
-        "volume `{volume}` failed over to `{host}` with a copy that is {age} old, because \
-         `{from}` went down"
-    );
+    let seconds = takeover.at.0.saturating_sub(takeover.copied.0);
+    let cause = match view.liveness(&takeover.from) {
+        Liveness::Alive => format!("the data on `{from}` is missing"),
+        _ => format!("`{from}` went down"),
+    };
+    let message = match outcomes.describe(seconds) {
+        Some(losses) => {
+            format!("volume `{volume}` failed over to `{host}`, because {cause}: {losses}")
+        }
+        None => format!(
+            "volume `{volume}` failed over to `{host}` with a copy that is {} old, because {cause}",
+            format_age(seconds)
+        ),
+    };
     let (kind, subject) = (ClusterEventKind::TookOver, volume.to_owned());
-    EventDraft { kind, subject, app: Some(app.clone()), message }
+    Some(EventDraft { kind, subject, app: Some(app.clone()), message })
 }

@@ -1,0 +1,67 @@
+//! Passes the log and its confirmations between a socket and another host. Each commit waits for this, so it runs on the
+//! thread of the transport: waking another thread takes longer than the work.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use tokio::io::{
+    AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional_with_sizes, copy_buf, join,
+};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::shared::Link;
+use crate::cluster::Cluster;
+
+/// Silence of a receiver after which its session ends. It reports every second.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
+/// Size of the buffer for the log.
+const LOG_BUFFER: usize = 128 << 10;
+/// Size of the buffer for confirmations.
+const REPLY_BUFFER: usize = 4096;
+
+/// Connects a server. Returns true if it ends the connection, and false if the receiver does or falls silent.
+pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link) -> bool {
+    let (mut send, mut receive) = link;
+    let relay = run(cluster, async move {
+        let (from_server, mut to_server) = tokio::net::UnixStream::from_std(socket)?.into_split();
+        let mut from_server = BufReader::with_capacity(LOG_BUFFER, from_server);
+        let replies = async {
+            let mut buffer = [0; REPLY_BUFFER];
+            while let Ok(Ok(n @ 1..)) = timeout(SILENCE_MAX, receive.read(&mut buffer)).await {
+                if to_server.write_all(&buffer[..n]).await.is_err() {
+                    return true;
+                }
+            }
+            false
+        };
+        Ok(tokio::select! {
+            copied = copy_buf(&mut from_server, &mut send) => copied.is_ok(),
+            by_server = replies => by_server,
+        })
+    });
+    relay.await.unwrap_or(true)
+}
+
+/// Connects a receiver, until either side ends that.
+pub(super) async fn for_receiver(
+    cluster: &Cluster,
+    socket: UnixStream,
+    (send, receive): Link,
+) -> io::Result<()> {
+    let relay = run(cluster, async move {
+        let (mut socket, mut link) =
+            (tokio::net::UnixStream::from_std(socket)?, join(receive, send));
+        copy_bidirectional_with_sizes(&mut socket, &mut link, REPLY_BUFFER, LOG_BUFFER).await
+    });
+    relay.await.map(drop)
+}
+
+/// Runs a relay until it ends, or this is dropped.
+async fn run<T: Send + 'static>(
+    cluster: &Cluster,
+    relay: impl Future<Output = io::Result<T>> + Send + 'static,
+) -> io::Result<T> {
+    AbortOnDropHandle::new(cluster.transport.packet_thread().spawn(relay)).await?
+}

@@ -1,0 +1,155 @@
+//! Feeds this host's sessions of synchronous replication to [`muster_data::SyncLedger::step`].
+
+use std::collections::BTreeMap;
+
+use muster_data::{SyncInput, SyncView, SyncWitness};
+
+use super::{Core, Effect};
+use crate::volumes::missing::needs;
+use crate::volumes::standby::sync::{candidates, obstacle};
+use crate::volumes::standby::takeover_host;
+use crate::volumes::witness::peer_of;
+use muster_model::{
+    AppName, Database, HostId, HostSync, Replay, ReplicaId, SyncNote, SyncSession, SyncStage,
+    WallSeconds, database_name, is_within,
+};
+
+/// What the agent has done or seen. Strings name databases, and numbers are ids of sessions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SyncEvent {
+    /// A server can stream its log to this host.
+    Begin(String, HostId, Database),
+    /// Its commits wait for the standby.
+    Waiting(String, u64),
+    /// Its session has to end, for this reason.
+    End(String, u64, SyncNote),
+    /// Its commits no longer wait.
+    Released(String, u64),
+    /// A service gets no session, for this reason.
+    Noted(String, SyncNote),
+    /// This host cannot receive the log of another host's session, for this reason.
+    Failed(HostId, u64, String),
+    /// This host has added a log to a copy that takes over.
+    Replayed(String, Replay),
+}
+
+impl Core {
+    /// Returns what this host reports about synchronous replication.
+    pub fn sync(&self) -> Option<&HostSync> {
+        self.state.standbys_of(&self.me).map(|own| &own.sync)
+    }
+
+    /// Returns true if the commits that wait in a session may be confirmed without the standby. After a silence of this
+    /// host, a takeover may have happened without them.
+    pub fn may_release(&self, name: &str) -> bool {
+        self.sync().and_then(|own| own.ledger.sessions.get(name)).is_none_or(|session| {
+            let app = AppName::from(name.split('/').next().unwrap_or_default());
+            let owner = takeover_host(&self.view(), &app, &session.database.volume);
+            session.stage == SyncStage::Ended
+                && self.observed
+                && self.fence.is_open()
+                && owner.is_none_or(|host| *host == self.me)
+        })
+    }
+
+    /// Returns true if a container of a replica may start. A new server confirms commits without a standby, even if its
+    /// service has been renamed.
+    pub fn may_start_server(&self, replica: &ReplicaId) -> bool {
+        let Some(own) = self.sync() else { return true };
+        let (view, plan) = (self.view(), self.state.plan(&replica.app));
+        let assignments = plan.into_iter().flat_map(|plan| plan.of_replica(replica));
+        let mounted = Vec::from_iter(assignments.flat_map(|one| needs(&view, one).into_keys()));
+        own.ledger.may_commit_alone(&database_name(&replica.app, &replica.service))
+            && own.ledger.sessions.values().all(|SyncSession { stage, database, .. }| {
+                !matches!(stage, SyncStage::Ending(_))
+                    || !mounted.iter().any(|name| is_within(name, &database.volume))
+            })
+    }
+
+    /// Applies an event, records the sessions of other hosts, and completes the ends that those have recorded.
+    pub(super) fn step_sync(&mut self, event: Option<SyncEvent>, out: &mut Vec<Effect>) {
+        let is_used = self.state.standbys().any(|(_, report)| !report.sync.is_unused());
+        if !is_used && event.is_none() {
+            return;
+        }
+        let mut sync = self.sync().cloned().unwrap_or_default();
+        let input = event.and_then(|event| apply(&mut sync, event));
+        sync.ledger = sync.ledger.step(&self.sync_view(), input);
+        sync.ledger.recorded.retain(|host, _| !self.state.is_removed(host));
+        sync.failures.retain(|(host, id, _)| {
+            let theirs = self.state.standbys_of(host).filter(|_| !self.state.is_removed(host));
+            theirs.is_some_and(|it| it.sync.ledger.sessions.values().any(|it| it.id == *id))
+        });
+        if !self.state.is_removed(&self.me) {
+            self.update_standbys(out, |report| report.sync = sync);
+        }
+    }
+
+    /// Ends the sessions that cannot go on, and drops the notes about services that are gone.
+    pub(super) fn review_sync(&mut self, now: WallSeconds, out: &mut Vec<Effect>) {
+        self.step_sync(None, out);
+        let has_services = |it: &&HostSync| !it.ledger.sessions.is_empty() || !it.notes.is_empty();
+        let Some(sync) = self.sync().filter(has_services).filter(|_| self.observed) else { return };
+        let view = self.view();
+        let wanted = candidates(&view, &self.machine.seen().containers, now);
+        let open = sync.ledger.sessions.iter().filter(|(_, session)| session.stage.is_open());
+        let ends = Vec::from_iter(open.filter_map(|(name, session)| {
+            let note = obstacle(&view, session, wanted.get(name))?;
+            Some(SyncEvent::End(name.clone(), session.id, note))
+        }));
+        for end in ends {
+            self.step_sync(Some(end), out);
+        }
+        if !self.state.is_removed(&self.me) {
+            self.update_standbys(out, |own| own.sync.notes.retain(|it, _| wanted.contains_key(it)));
+        }
+    }
+
+    fn sync_view(&self) -> SyncView<'_, HostId, Database> {
+        let Self { me, state, membership, watched, .. } = self;
+        let others = state.standbys().filter(|(host, _)| *host != me && !state.is_removed(host));
+        let members = membership.members().keys().chain([me]).cloned().collect();
+        let (written, read) = watched.leases.sync_sequences();
+        SyncView {
+            me,
+            others: BTreeMap::from_iter(others.map(|(host, report)| (host, &report.sync.ledger))),
+            quorums: self.fence.former_members().cloned().chain([members]).collect(),
+            witness: peer_of(state, me).map(|peer| SyncWitness {
+                peer: peer.clone(),
+                written,
+                read,
+            }),
+        }
+    }
+}
+
+/// Updates what is reported beside the ledger, and returns the input for that.
+fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Database>> {
+    match event {
+        SyncEvent::Begin(name, standby, database) => {
+            sync.notes.retain(|known, note| *known != name || *note != SyncNote::NotPostgres);
+            return Some(SyncInput::Begin(name, standby, database));
+        }
+        SyncEvent::Waiting(name, id) => {
+            if sync.ledger.stage(&name, id) == Some(SyncStage::Connecting) {
+                sync.notes.remove(&name);
+            }
+            return Some(SyncInput::Waiting(name, id));
+        }
+        SyncEvent::End(name, id, note) => {
+            if sync.ledger.stage(&name, id).is_some_and(SyncStage::is_open) {
+                sync.notes.insert(name.clone(), note);
+            }
+            return Some(SyncInput::End(name, id));
+        }
+        SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
+        SyncEvent::Noted(name, note) => _ = sync.notes.insert(name, note),
+        SyncEvent::Failed(host, id, reason) => {
+            if !sync.failures.iter().any(|known| (&known.0, known.1) == (&host, id)) {
+                sync.failures.push((host, id, reason));
+            }
+        }
+        SyncEvent::Replayed(name, replay) => _ = sync.replays.insert(name, replay),
+    }
+    None
+}

@@ -1,0 +1,88 @@
+//! Synchronous replication of PostgreSQL services to the host of a standby copy (`x-standby: {sync: true}`).
+
+use std::collections::BTreeMap;
+
+pub use muster_data::SyncStage;
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, HostId, ServiceName, WallSeconds};
+
+/// The replication of one run of a server.
+pub type SyncSession = muster_data::SyncSession<HostId, Database>;
+
+/// What a host reports about it. Databases are named by [`database_name`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostSync {
+    /// Its sessions, and what it has recorded of those of other hosts.
+    pub ledger: muster_data::SyncLedger<HostId, Database>,
+    /// Why the commits of its services do not wait for a standby.
+    pub notes: BTreeMap<String, SyncNote>,
+    /// The sessions of other hosts whose log it cannot receive: host, id and reason.
+    pub failures: Vec<(HostId, u64, String)>,
+    /// What became of the log of each database at its last takeover by this host.
+    pub replays: BTreeMap<String, Replay>,
+}
+
+/// A running PostgreSQL server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Database {
+    /// Id of its container.
+    pub container: String,
+    /// Reference of its image on any host.
+    pub image: String,
+    /// The role that may stream its log.
+    pub role: String,
+    /// The `uid:gid` of its processes.
+    pub owner: String,
+    /// The volume or folder with its data directory.
+    pub volume: String,
+    /// Path of the data directory in there.
+    pub path: String,
+}
+
+/// Why the commits of a service do not wait for a standby.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SyncNote {
+    /// It runs no server from an image that is built on the official one.
+    NotPostgres,
+    /// Its setup or that of the cluster rules that out, for this reason.
+    Declined(String),
+    /// They will again, once this has passed.
+    Behind(String),
+}
+
+/// A log that continues a standby copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyLog {
+    /// Id of the session during which the copy was taken.
+    pub session: u64,
+    /// The volume or folder with the data directory.
+    pub volume: String,
+    /// Path of the data directory in there.
+    pub path: String,
+}
+
+/// The result of adding a log to a copy that takes over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replay {
+    /// Number of the takeover.
+    pub number: u64,
+    /// Its time. Numbers start over with another volume.
+    pub at: WallSeconds,
+    /// Why commits may be missing.
+    pub problem: Option<String>,
+}
+
+impl HostSync {
+    /// Returns true if there is nothing to report.
+    pub fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Returns the name of a service's database.
+pub fn database_name(app: &AppName, service: &ServiceName) -> String {
+    format!("{app}/{service}")
+}

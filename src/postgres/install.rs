@@ -1,0 +1,182 @@
+//! Adds a stream of the write-ahead log to a copy of a data directory, so that crash recovery replays it.
+//!
+//! Copy and stream are both beginnings of the same log, and the longer one has every confirmed commit. Mixing them
+//! would lose commits: a segment of a stream that is behind would cut off the copy's own log.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
+
+use crate::Folder;
+use crate::wal::{Layout, Reader, Record, number, parse_name, segment_name, segment_size};
+
+/// Value of `state` in `pg_control` after a clean shutdown. Such a server replays nothing.
+const SHUT_DOWN: u64 = 1;
+/// Name of a segment until it is complete.
+const TEMPORARY: &str = "muster.tmp";
+
+/// Adds as much of `stream` as continues the data directory at `path` in `volume`. Returns why confirmed commits may be
+/// missing nevertheless. Can be repeated after a crash.
+///
+/// # Errors
+///
+/// If a disk fails or is full, so that another attempt may succeed.
+pub fn install(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<String>> {
+    let install = || {
+        let data = Folder::open(volume)?.below(path)?;
+        Log::open(&data, Folder::open(stream)?)?.install()
+    };
+    match install() {
+        Ok(()) => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Some(error.to_string())),
+        Err(error) if is_missing(&error) => Ok(Some(format!("cannot open the log: {error}"))),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns true if a folder is gone, or something else is in its place.
+fn is_missing(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let expected = [Errno::NOENT, Errno::NOTDIR, Errno::LOOP, Errno::XDEV];
+    Errno::from_io_error(error).is_some_and(|errno| expected.contains(&errno))
+}
+
+fn damage(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}
+
+struct Log {
+    /// The copy's `pg_wal`.
+    own: Folder,
+    stream: Folder,
+    layout: Layout,
+    /// Where recovery of the copy begins.
+    redo: u64,
+    is_shut_down: bool,
+}
+
+impl Log {
+    fn open(data: &Folder, stream: Folder) -> io::Result<Self> {
+        let mut control = Vec::new();
+        if let Some(file) = data.read("global/pg_control")? {
+            file.take(52).read_to_end(&mut control)?;
+        }
+        let own = data.below("pg_wal")?;
+        let name = own.names()?.into_iter().find(|name| segment_name(name).is_some());
+        let file = name.map(|name| own.read(&name)).transpose()?.flatten();
+        let size = file.map(|file| file.metadata()).transpose()?.map(|it| it.len());
+        let Some(segment_size) = size.and_then(segment_size).filter(|_| control.len() == 52) else {
+            return Err(damage("the copy has no data directory"));
+        };
+        let (system, timeline) = (number(&control[..8]), number(&control[48..]) as u32);
+        let (redo, is_shut_down) =
+            (number(&control[40..48]), number(&control[16..20]) == SHUT_DOWN);
+        Ok(Self {
+            own,
+            stream,
+            layout: Layout { system, timeline, segment_size },
+            redo,
+            is_shut_down,
+        })
+    }
+
+    fn install(&self) -> io::Result<()> {
+        let size = self.layout.segment_size;
+        let mut reader = Reader::new(self.layout, self.redo, |segment| self.own_segment(segment));
+        let mut copied = None;
+        while let Some(record) = reader.next()? {
+            copied = Some(record);
+        }
+        let copied = copied.ok_or_else(|| damage("the copy's own log has no checkpoint"))?;
+        let first = copied.start / size;
+        let (last, problem) = self.follow(copied)?;
+        if last.end > copied.end {
+            if self.is_shut_down {
+                return Err(damage("the log is from after the server in the copy was shut down"));
+            }
+            // In this order, each step leaves a longer beginning of the log.
+            (first..=(last.end - 1) / size).try_for_each(|segment| self.add(segment, last.end))?;
+        }
+        problem.map_or(Ok(()), |problem| Err(damage(problem)))
+    }
+
+    /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with it.
+    fn follow(&self, copied: Record) -> io::Result<(Record, Option<String>)> {
+        let first = copied.start / self.layout.segment_size;
+        let open = |segment| match self.streamed_segment(segment)?.filter(|_| segment >= first) {
+            Some(file) => Ok(Some(file)),
+            None => self.own_segment(segment),
+        };
+        let (mut reader, mut last) = (Reader::new(self.layout, self.redo, open), copied);
+        let mut is_continued = false;
+        while let Some(record) = reader.next()? {
+            is_continued |= record == copied;
+            if !is_continued && record.end > copied.start {
+                return Ok((copied, Some("the log does not continue the copy".to_owned())));
+            }
+            last = record;
+        }
+        let (position, size) = (reader.position, self.layout.segment_size);
+        // What follows the end of the copy's own log is arbitrary.
+        let is_corrupt = reader.is_corrupt && self.streamed_segment(position / size)?.is_some();
+        let problem = (is_corrupt || self.continues_after(position)?).then(|| {
+            let (high, low) = (last.end >> 32, last.end as u32);
+            format!("the log is damaged or has a gap after {high:X}/{low:X}")
+        });
+        Ok((last, problem))
+    }
+
+    /// Returns true if the stream has anything from a position on. `pg_receivewal` fills new segments with zeros.
+    fn continues_after(&self, position: u64) -> io::Result<bool> {
+        let (size, names) = (self.layout.segment_size, self.stream.names()?);
+        let segments = Vec::from_iter(names.iter().filter_map(|name| parse_name(name, size)));
+        if segments.is_empty() || segments.iter().any(|it| it.0 != self.layout.timeline) {
+            return Err(damage("the log is empty, or of another timeline"));
+        }
+        let mut buffer = vec![0; 1 << 20];
+        for (_, segment) in segments.into_iter().filter(|(_, it)| *it >= position / size) {
+            let Some(file) = self.streamed_segment(segment)? else { continue };
+            let mut offset = position.saturating_sub(segment * size);
+            while offset < size {
+                match file.read_at(&mut buffer, offset)? {
+                    0 => break,
+                    n_bytes if buffer[..n_bytes].iter().any(|byte| *byte != 0) => return Ok(true),
+                    n_bytes => offset += n_bytes as u64,
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Puts a segment of the stream into the copy, with zeros from `end` on.
+    fn add(&self, segment: u64, end: u64) -> io::Result<()> {
+        let Some(source) = self.streamed_segment(segment)? else { return Ok(()) };
+        let (folder, size) = (self.own.path(), self.layout.segment_size);
+        let (temporary, owner) = (folder.join(TEMPORARY), fs::metadata(&folder)?);
+        match fs::remove_file(&temporary) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result?,
+        }
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        let n_bytes = io::copy(&mut source.take(size.min(end - segment * size)), &mut file)?;
+        io::copy(&mut io::repeat(0).take(size - n_bytes), &mut file)?;
+        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+        file.sync_all()?;
+        fs::rename(temporary, folder.join(self.layout.file_name(segment)))?;
+        File::open(folder)?.sync_all()
+    }
+
+    fn own_segment(&self, segment: u64) -> io::Result<Option<File>> {
+        self.own.read(&self.layout.file_name(segment))
+    }
+
+    fn streamed_segment(&self, segment: u64) -> io::Result<Option<File>> {
+        let name = self.layout.file_name(segment);
+        // It loses its suffix once it is complete, which may be between these.
+        match self.stream.read(&format!("{name}.partial"))? {
+            Some(file) => Ok(Some(file)),
+            None => self.stream.read(&name),
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The write-ahead logs that continue a standby copy. Each session has a folder beside the copy's journal, so that
+//! they are deleted with the copy. All methods block.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, chown};
+use std::path::PathBuf;
+
+use crate::copies::CopyLocation;
+use muster_model::{HostId, StandbyCopy};
+use muster_postgres::stream;
+use muster_sync::if_exists;
+
+/// Folder with the folders of the sessions.
+const LOGS: &str = "muster-wal";
+/// User and group id of a receiver: `nobody`.
+pub const RECEIVER_ID: u32 = 65534;
+
+/// The newest segment of each log of a copy.
+pub type LogEnds = BTreeMap<PathBuf, String>;
+
+impl CopyLocation {
+    /// Returns the folder for the log of a host's session.
+    pub fn log(&self, from: &HostId, session: u64) -> PathBuf {
+        self.journal.with_file_name(LOGS).join(format!("{from}-{session}"))
+    }
+
+    /// Creates that folder durably, and empty.
+    pub fn create_log(&self, from: &HostId, session: u64) -> io::Result<PathBuf> {
+        let folder = self.log(from, session);
+        if_exists(fs::remove_dir_all(&folder))?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        chown(&folder, Some(RECEIVER_ID), Some(RECEIVER_ID))?;
+        folder.ancestors().take(3).try_for_each(|folder| File::open(folder)?.sync_all())?;
+        Ok(folder)
+    }
+
+    /// Returns how far the logs have come. A copy that begins afterwards has everything before these segments.
+    pub fn log_ends(&self) -> io::Result<LogEnds> {
+        let mut ends = LogEnds::new();
+        for entry in
+            if_exists(fs::read_dir(self.journal.with_file_name(LOGS)))?.into_iter().flatten()
+        {
+            let folder = entry?.path();
+            let range = if_exists(stream::survey(&folder))?.and_then(|survey| survey.range);
+            ends.insert(folder, range.map(|(_, newest)| newest).unwrap_or_default());
+        }
+        Ok(ends)
+    }
+
+    /// Deletes what a new copy has made unnecessary. `ends` are from before it began, and `active` are the logs that
+    /// are still being received.
+    pub fn prune_logs(
+        &self,
+        copy: &StandbyCopy,
+        ends: &LogEnds,
+        active: &BTreeSet<PathBuf>,
+    ) -> io::Result<()> {
+        let needed =
+            Vec::from_iter(copy.logs.values().map(|log| self.log(&copy.from, log.session)));
+        for (folder, newest) in ends {
+            match needed.contains(folder) || active.contains(folder) {
+                true => if_exists(stream::prune(folder, newest))?,
+                false => if_exists(fs::remove_dir_all(folder))?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Adds the logs of a copy to those of its `parts`. Returns for each database why commits may be missing.
+    pub fn install_logs(
+        &self,
+        copy: &StandbyCopy,
+        parts: &BTreeSet<String>,
+    ) -> io::Result<BTreeMap<String, Option<String>>> {
+        let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
+        logs.map(|(name, log)| {
+            let (part, stream) = (self.part(&log.volume), self.log(&copy.from, log.session));
+            Ok((name.clone(), muster_postgres::install(&part, &log.path, &stream)?))
+        })
+        .collect()
+    }
+}

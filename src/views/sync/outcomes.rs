@@ -1,0 +1,137 @@
+//! What a takeover has meant for the commits of databases, for alerts, events and `ps`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::format_age;
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::missing::has_given_up;
+use muster_logic::volumes::shares::{fails_over, time_until_fenced};
+use muster_logic::volumes::standby::sync::{
+    Recovery, SyncState, in_sync, is_replayed, recoveries, states,
+};
+use muster_logic::volumes::standby::{Group, groups};
+use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, WallSeconds, database_name};
+
+/// Seconds for which a report of a takeover waits for the check of the logs. Alerts and events are only sent once.
+const CHECK_SECONDS_MAX: u64 = 120;
+const UNSURE: &str = "its log was replayed, but commits no longer waited for it in the end";
+const NOT_CHECKED: &str = "its log has not been checked yet";
+
+/// The results of takeovers, by the name of the database.
+#[derive(Debug, Default)]
+pub struct Outcomes(BTreeMap<String, Recovery>);
+
+impl Outcomes {
+    /// Returns the results of the takeovers of an app's volumes.
+    pub fn of<'t>(
+        view: &ClusterView<'_>,
+        app: &AppName,
+        takeovers: impl IntoIterator<Item = (&'t String, &'t Takeover)>,
+    ) -> Self {
+        let mut all = BTreeMap::new();
+        for (volume, takeover) in takeovers {
+            let known = recoveries(view, volume, takeover);
+            all.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
+        }
+        Self(all)
+    }
+
+    /// Drops the databases of other apps, which its members must not see.
+    #[must_use]
+    pub fn only(mut self, app: &AppName) -> Self {
+        self.0.retain(|name, _| name.split_once('/').is_some_and(|(own, _)| own == app.as_str()));
+        self
+    }
+
+    /// Returns true if the report of a takeover should wait for the new host.
+    pub fn is_awaited(&self, takeover: &Takeover, now: WallSeconds) -> bool {
+        self.0.values().any(|recovery| *recovery == Recovery::Pending)
+            && now.0.saturating_sub(takeover.at.0) < CHECK_SECONDS_MAX
+    }
+
+    /// Describes the losses if there are databases. The copy was `age` seconds old.
+    pub fn describe(&self, age: u64) -> Option<String> {
+        let age = format_age(age);
+        // The text may be cut off, so losses come first.
+        let mut parts = Vec::from_iter(self.0.iter().filter_map(|(name, recovery)| {
+            let reason = problem(recovery)?;
+            Some(format!("`{name}` may have lost the commits of the last {age} ({reason})"))
+        }));
+        let kept = self.0.iter().filter(|(_, recovery)| **recovery == Recovery::Complete);
+        let kept = Vec::from_iter(kept.map(|(name, _)| format!("`{name}`")));
+        if kept.is_empty() {
+            parts.extend((!parts.is_empty()).then(|| format!("any other data is up to {age} old")));
+        } else {
+            let names = kept.join(", ");
+            parts.push(format!(
+                "{names} kept every commit, but any other data is up to {age} older"
+            ));
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    /// Describes the loss of one service, to follow "failed over from `h1`".
+    pub(crate) fn describe_one(&self, name: &str, age: u64) -> String {
+        let age = format_age(age);
+        match self.0.get(name).map(problem) {
+            None => format!(", losing the last {age}"),
+            Some(None) => " with every commit".to_owned(),
+            Some(Some(reason)) => format!(", and may have lost the last {age}: {reason}"),
+        }
+    }
+}
+
+/// Returns the databases that would lose no commit if a user promoted a copy now. Unless their host is known to have
+/// stopped them, it may be on the larger side of a partition, and commit without its standby.
+pub fn promised(
+    view: &ClusterView<'_>,
+    group: &Group,
+    (host, copy): (&HostId, &StandbyCopy),
+) -> BTreeSet<String> {
+    let from = &copy.from;
+    let has_stopped = if view.liveness(from) == Liveness::Alive {
+        group.rules.auto && has_given_up(view, from, group)
+    } else {
+        fails_over(view, group, from)
+            && time_until_fenced(view, from).is_some_and(|left| left.is_zero())
+    };
+    if has_stopped { in_sync(view, host, copy) } else { BTreeSet::new() }
+}
+
+/// Returns why commits may be lost.
+fn problem(recovery: &Recovery) -> Option<&str> {
+    match recovery {
+        Recovery::Complete => None,
+        Recovery::Pending => Some(NOT_CHECKED),
+        Recovery::Incomplete(reason) => Some(reason),
+    }
+}
+
+/// Returns the databases that only had ordinary copies, by the last report of the failed host.
+fn lagging(
+    view: &ClusterView<'_>,
+    app: &AppName,
+    (volume, takeover): (&str, &Takeover),
+) -> Vec<(String, Recovery)> {
+    let Some(revision) = view.state.winner(app) else { return Vec::new() };
+    let group = groups(revision).into_iter().find(|group| group.volumes.contains_key(volume));
+    let all = group.iter().flat_map(|group| states(view, (revision, group), &takeover.from));
+    let reasons = all.filter_map(|(service, state)| {
+        let name = database_name(app, &service);
+        let reason = match state {
+            SyncState::Unknown if is_replayed(view, takeover, &name) => UNSURE.to_owned(),
+            SyncState::Unknown | SyncState::NotPostgres => return None,
+            SyncState::InSync(host) | SyncState::CatchingUp(host) if host != takeover.host => {
+                format!("its log went to `{}`", view.host_name(&host))
+            }
+            SyncState::InSync(_) => {
+                format!("`{}` was not known to be off", view.host_name(&takeover.from))
+            }
+            SyncState::CatchingUp(_) => "its copy was catching up".to_owned(),
+            SyncState::Behind(reason) => format!("its copy was behind: {reason}"),
+            SyncState::Declined(reason) => format!("`sync` was declined: {reason}"),
+        };
+        Some((name, Recovery::Incomplete(reason)))
+    });
+    reasons.collect()
+}

@@ -1,0 +1,135 @@
+//! The ways in which a received log could lose rows silently, block a database elsewhere, or fill a disk.
+
+use super::database::{Database, IN_SYNC, N_ATTEMPTS, RECEIVED, Session, Setup, VOLUMES, now_ms};
+use crate::support::{LONG_TIMEOUT, wait_for};
+use crate::volumes::snapshots::RESTIC;
+
+/// Returns the paths of the segments on the standby host, oldest first.
+fn segments(db: &Database, standby: &str) -> Vec<String> {
+    let find =
+        format!("find {RECEIVED} -name '0000000*' -printf '%f %p\\n' | sort | cut -d ' ' -f 2");
+    // A file can disappear during the search.
+    db.shell(standby, &db.folder, &find).stdout.lines().map(str::to_owned).collect()
+}
+
+/// Starts new segments, with commits in each.
+fn switch_segments(db: &Database, n_segments: usize) {
+    for _ in 0..n_segments {
+        db.sql("SELECT pg_switch_wal()");
+        db.await_commits();
+    }
+}
+
+/// Cuts the power of the writer, and changes the standby's disk before it can take over.
+fn take_over_after(db: &Database, session: &Session, script: &str) {
+    db.control(&["stop", &session.standby, "agent", "STOP"]);
+    db.cut_power(&session.writer);
+    db.run_on(&session.standby, script);
+    db.control(&["stop", &session.standby, "agent", "CONT"]);
+}
+
+#[test]
+fn missing_segment_is_reported_as_lost_commits() {
+    let rules = "sync: true, every: 1h, failover: auto";
+    let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
+    let session = (0..N_ATTEMPTS).find_map(|_| {
+        let session = db.await_in_sync();
+        switch_segments(&db, 3);
+        (!db.has_ended(&session)).then_some(session)
+    });
+    let session = session.expect("a session lasts for three segments");
+    let segments = segments(&db, &session.standby);
+    take_over_after(&db, &session, &format!("rm {}", segments[segments.len() - 2]));
+    db.await_commits();
+    assert!(!db.take_lost().is_empty(), "the segment was not needed");
+    db.await_event("`shop/db` may have lost the commits");
+}
+
+#[test]
+fn copy_that_is_newer_than_the_log_keeps_its_rows() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    let session = db.await_in_sync();
+    let save = format!("mkdir -p /srv/old && cp -a {RECEIVED}/. /srv/old");
+    // A segment can be pruned meanwhile.
+    wait_for("the log is saved", LONG_TIMEOUT, || {
+        db.shell(&session.standby, &db.folder, &save).code == 0
+    });
+    db.await_commits();
+    // So the copy has every confirmed commit.
+    db.control(&["stop", "outside", "client", "STOP"]);
+    db.await_copy(&session.standby);
+    take_over_after(&db, &session, &format!("rm -r {RECEIVED}/* && cp -a /srv/old/. {RECEIVED}"));
+    db.control(&["stop", "outside", "client", "CONT"]);
+    db.await_commits();
+    db.assert_nothing_lost();
+}
+
+#[test]
+fn failed_disk_loses_no_commit_although_another_copy_is_newer() {
+    let rules = "sync: true, every: 10s, copies: 2";
+    let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
+    let Session { writer, standby, .. } = db.await_in_sync();
+    let other = db.hosts().into_iter().find(|host| ![&writer, &standby].contains(&host));
+    db.await_copy(&other.expect("there are three"));
+    db.await_commits();
+    db.control(&["disk", &writer, VOLUMES, "unplug"]);
+    db.await_event(&format!(
+        "failed over to `{standby}`, because the data on `{writer}` is missing"
+    ));
+    db.await_commits();
+    db.assert_nothing_lost();
+}
+
+#[test]
+fn volume_commits_under_plain_docker_and_from_a_backup() {
+    let db = Database::start(Setup::TWO_HOSTS);
+    db.set_up_backups();
+    let Session { writer, .. } = db.await_in_sync();
+    db.await_commits();
+    db.run("MUSTER backup run");
+    // Without its agent, nobody can tidy up the volume.
+    db.control(&["stop", &writer, "agent", "KILL"]);
+    let id = db.containers(&writer, "db").remove(0);
+    db.docker(&writer, &["rm", "--force", &id]);
+    let restic = format!(
+        "docker run --rm -v $PWD:/shop -v restored:/to {RESTIC} -r /shop/nas -p /shop/pass"
+    );
+    db.run_on(
+        &writer,
+        &format!("{restic} restore latest:/shop_data --path /shop_data --target /to"),
+    );
+
+    for volume in ["shop_data", "restored"] {
+        let mount = format!("{volume}:/var/lib/postgresql/data");
+        let id = db.docker(&writer, &["run", "--detach", "--volume", &mount, "postgres:15"]);
+        let sql = |text| {
+            db.exec(&writer, &["docker", "exec", &id, "psql", "-AtqU", "postgres", "-c", text])
+        };
+        wait_for("the server has the table", LONG_TIMEOUT, || sql("TABLE log LIMIT 1").code == 0);
+        assert_eq!(sql("SHOW synchronous_standby_names").success(), "", "{volume}");
+        assert_eq!(sql("TABLE pg_replication_slots").success(), "", "{volume}");
+        sql("INSERT INTO log VALUES (0)").success();
+    }
+}
+
+#[test]
+fn log_is_pruned_and_a_full_disk_blocks_no_commit() {
+    let db = Database::start(Setup { disk_megabytes: 800, ..Setup::TWO_HOSTS });
+    let Session { writer, standby, .. } = db.await_in_sync();
+    switch_segments(&db, 5);
+    wait_for("old segments are deleted", LONG_TIMEOUT, || {
+        (1..=2).contains(&segments(&db, &standby).len())
+    });
+
+    db.await_in_sync();
+    let since = now_ms();
+    wait_for("the copy is no longer in sync", LONG_TIMEOUT, || {
+        // Pruning makes room again.
+        db.control(&["disk", &standby, VOLUMES, "fill"]);
+        switch_segments(&db, 2);
+        !db.volumes(&writer).contains(IN_SYNC)
+    });
+    println!("postgres_gap_ms full_standby_disk {}", db.longest_gap(since));
+    db.control(&["disk", &standby, VOLUMES, "free"]);
+    db.assert_survives_power_cut();
+}
