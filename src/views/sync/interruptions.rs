@@ -8,7 +8,7 @@ use crate::standby_health::running_apps;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::standby::sync::report;
-use muster_model::{HostId, Liveness, Moment, Plan, SealedRevision, ServiceName};
+use muster_model::{HostId, Moment, Plan, SealedRevision, ServiceName};
 
 /// With this many interruptions within [`WINDOW`], a copy is unreliable. An upgrade of both its hosts causes two.
 const INTERRUPTIONS_MAX: usize = 5;
@@ -26,8 +26,6 @@ struct History {
     recovered: Vec<Moment>,
     /// The last known reason for one.
     reason: Option<String>,
-    /// Whether the last call has returned a message.
-    is_reduced: bool,
 }
 
 impl Interruptions {
@@ -48,10 +46,6 @@ impl Interruptions {
                 } else {
                     Some(describe_reduced(database))
                 };
-                // A host that is down has its own alert, but its failure resolves none.
-                let is_up = view.liveness(host) != Liveness::Dead;
-                let message = message.filter(|_| is_up || history.is_reduced);
-                history.is_reduced = message.is_some();
                 messages.extend(message.map(|message| (name.clone(), message)));
                 self.0.insert(name, history);
             }

@@ -57,7 +57,7 @@ impl DatabaseSync {
         match self.state {
             DatabaseState::Declined => "change that, or turn `sync` off".to_owned(),
             DatabaseState::InSync | DatabaseState::CatchingUp | DatabaseState::Behind => {
-                format!("if this lasts, check the agent's log on `{}`", self.host)
+                format!("if this lasts, check host `{}` and its agent's log", self.host)
             }
         }
     }

@@ -77,7 +77,7 @@ pub(super) async fn run(args: PromoteArgs, project: &ProjectArgs, context: &Cont
     for from in sources {
         context.printer.say(&match is_recovery {
             false => format!(
-                "later changes are only on host `{from}`; make sure that it is off, or cut off from all clients"
+                "later changes may only be on host `{from}`; make sure that it is off, or cut off from all clients"
             ),
             true => "its current data will be set aside for 7 days".to_owned(),
         });

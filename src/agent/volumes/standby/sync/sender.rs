@@ -243,7 +243,7 @@ where
 /// Checks that the commits of a server wait for the standby of a session.
 fn review(server: Server, id: u64) -> Result<(), SyncNote> {
     let ignored = "it ignores `synchronous_standby_names` in its `postgresql.conf`; include that file in \
-                   its `config_file`, and set the option nowhere else";
+                   its `config_file`, and remove the option from `command` and `ALTER SYSTEM`";
     match server.obstacle.or((server.session != Some(id)).then(|| ignored.to_owned())) {
         Some(reason) => Err(SyncNote::Declined(reason)),
         None if server.is_streaming => Ok(()),
