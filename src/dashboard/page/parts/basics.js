@@ -3,7 +3,7 @@
 import { now } from "../lib/api.js";
 import { useMe } from "../lib/cluster.js";
 import { count, number, relative, sentence } from "../lib/format.js";
-import { html, useEffect, useId, useRef, useState } from "../lib/ui.js";
+import { html, toast, useEffect, useId, useRef, useState } from "../lib/ui.js";
 
 /** Rows that a table shows at first, and adds on request. */
 const PAGE_ROWS = 50;
@@ -15,6 +15,7 @@ const ICONS = {
   sites: "M12 3a9 9 0 100 18 9 9 0 000-18zM3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
   storage: "M5 6c0-4 14-4 14 0S5 10 5 6v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",
   events: "M3 12h4l3-7 4 14 3-7h4",
+  people: "M9 4a3.5 3.5 0 100 7 3.5 3.5 0 000-7zM2.5 20c0-7.5 13-7.5 13 0M16 4.3a3.5 3.5 0 010 6.4M18 14.7c2.2.8 3.5 2.6 3.5 5.3",
   good: "M12 3a9 9 0 100 18 9 9 0 000-18zM8 12.5l3 3 5-6",
   bad: "M12 3a9 9 0 100 18 9 9 0 000-18zM12 7.5V13M12 16.5h.01",
   warn: "M12 4L2.5 20h19zM12 10v4.5M12 17.2h.01",
@@ -47,6 +48,15 @@ export const Notice = ({ tone, text, hint, role, children }) => html`<div class=
 </div>`;
 
 export const ErrorNotice = ({ error }) => html`<${Notice} tone="bad" role="alert" text=${error.message} hint=${error.hint} />`;
+
+/** A command for a terminal, with a button that copies it. */
+export function Command({ label, text }) {
+  const copy = () => Promise.resolve().then(() => navigator.clipboard.writeText(text))
+    .then(() => "copied", () => "the browser does not allow copying; select the text instead")
+    .then((outcome) => toast.set({ text: outcome }));
+  return html`<pre class="last-output">${text}</pre>
+    <p class="summary"><button type="button" aria-label="Copy the ${label}" onClick=${copy}>Copy</button></p>`;
+}
 
 /** Names the hosts whose part of `what` is missing. */
 export function MissingHosts({ hosts = [], what }) {

@@ -47,6 +47,7 @@ export function PlanDialog({ title, confirm, danger, locked, input, plan, apply,
   const [applying, setApplying] = useState(false);
   const key = `${attempt} ${input}`;
   useLayoutEffect(() => dialog.current.showModal(), []);
+  useEffect(() => setFailure(null), [input]);
   useEffect(() => {
     if (!plan) return undefined;
     let current = true;
@@ -101,6 +102,12 @@ export function PlanDialog({ title, confirm, danger, locked, input, plan, apply,
   </dialog>`;
 }
 
+/** A `PlanDialog` whose plan is a list of sentences. Empty ones are left out, and `effects` is false while the input is invalid. */
+export function ConfirmDialog({ effects, ...rest }) {
+  const plan = async () => ({ problems: effects.filter(Boolean).map((message) => ({ severity: "note", message })) });
+  return html`<${PlanDialog} ...${rest} input=${JSON.stringify(effects)} plan=${effects ? plan : null} />`;
+}
+
 function explain(error) {
   if (error.status === 409) return { message: error.message, hint: "nothing was changed; review the new plan below" };
   if (error.status === 0) return { message: "the agent did not answer, so it is unknown whether the change was made" };
@@ -121,18 +128,21 @@ export async function previewApp(app, request) {
 
 export const storedOn = ({ stored, alive }) => `stored on ${stored < Math.min(2, alive) ? "only " : ""}${count(stored, "host")}`;
 
+/** Carries out a plan from `previewApp`, shows the app, and returns the message for the person. */
+export async function applyApp(app, request, plan, onApplied) {
+  const result = await postSlowly(appPath(app, "/apply"), { ...request, expected: plan.from });
+  onApplied?.();
+  location.hash = request.action === "remove" ? href("apps") : href("apps", app);
+  if (request.action === "remove") return `\`${app}\` is being removed`;
+  return result.changed ? `revision ${result.sequence} of \`${app}\` is ${storedOn(result)}` : `\`${app}\` is already up to date`;
+}
+
 /**
  * A `PlanDialog` for an action on an app. Shows the app afterwards. `request` is null while the input is invalid.
  * `prepare()` runs before the plan, and `onApplied()` after the change.
  */
 export function AppAction({ app, request, prepare, onApplied, ...rest }) {
-  const apply = async (plan) => {
-    const result = await postSlowly(appPath(app, "/apply"), { ...request, expected: plan.from });
-    onApplied?.();
-    location.hash = request.action === "remove" ? href("apps") : href("apps", app);
-    if (request.action === "remove") return `\`${app}\` is being removed`;
-    return result.changed ? `revision ${result.sequence} of \`${app}\` is ${storedOn(result)}` : `\`${app}\` is already up to date`;
-  };
+  const apply = (plan) => applyApp(app, request, plan, onApplied);
   const plan = request && (() => Promise.resolve(prepare?.()).then(() => previewApp(app, request)));
   return html`<${PlanDialog} ...${rest} input=${JSON.stringify(request)} plan=${plan} apply=${apply} />`;
 }

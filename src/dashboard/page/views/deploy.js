@@ -87,6 +87,6 @@ export function Pasted({ me, name, start }) {
     { name: ".env", text: env, placeholder: "NAME=value" },
   ];
   return html`${fileError && html`<${ErrorNotice} error=${fileError} />`}
-    <${Editor} app=${app} files=${files} request=${{ action: "deploy", compose, env }} missing=${missing} actions=${actions}
+    <${Editor} app=${app} isNew=${!name} files=${files} request=${{ action: "deploy", compose, env }} missing=${missing} actions=${actions}
       onChange=${(file, text) => (file.isCompose ? setCompose : setEnv)(text)} onApplied=${() => remember("sessionStorage", draftKey, null)} />`;
 }

@@ -18,7 +18,8 @@ addEventListener("beforeunload", (event) => Object.values(drafts.value).some(Boo
 
 const decode = (content) => new TextDecoder().decode(Uint8Array.from(atob(content), (char) => char.charCodeAt(0)));
 
-async function load(app) {
+/** Returns `{isGit}`, the stored files as `{view}`, or `{}` if there are none. */
+export async function loadSource(app) {
   if ((await get("/v1/git")).some((source) => source.app === app)) return { isGit: true };
   return get(appPath(app, "/sources/current")).then((view) => ({ view }), (error) => (error.status === 404 ? {} : Promise.reject(error)));
 }
@@ -31,7 +32,7 @@ export function Edit({ me, name: app }) {
 
 function Content({ me, app }) {
   const [attempt, setAttempt] = useState(0);
-  return html`<${Loaded} from=${useLoaded(() => load(app), attempt)}>${({ isGit, view }) => {
+  return html`<${Loaded} from=${useLoaded(() => loadSource(app), attempt)}>${({ isGit, view }) => {
     if (view) return html`<${Stored} me=${me} app=${app} view=${view} onDiscard=${() => setAttempt(attempt + 1)} />`;
     if (isGit) {
       return html`<${Notice} tone="idle" text="This app is deployed from Git, so it is read-only here." hint="Push a commit to change it." />
@@ -43,7 +44,7 @@ function Content({ me, app }) {
   }}<//>`;
 }
 
-function filesOf({ source, variables, read_only: readOnly }) {
+export function filesOf({ source, variables, read_only: readOnly }) {
   const base = source.working_directory.replace(/\/?$/, "/");
   const rank = ([path, { kind }]) => 2 * KINDS.indexOf(kind) + Number(!/(^|\/)(docker-)?compose\.ya?ml$/.test(path));
   const files = Object.entries(source.files).toSorted((a, b) => rank(a) - rank(b)).map(([path, { kind, content, shared }]) => ({

@@ -1,7 +1,7 @@
 // One host with its usage and replicas. Drains, activates and reboots it.
 
 import { ApiError, get, post } from "../lib/api.js";
-import { NORMAL_MS, changesCluster } from "../lib/cluster.js";
+import { NORMAL_MS, SLOW_MS, changesCluster } from "../lib/cluster.js";
 import { bytes, cores, count, number, replicaName } from "../lib/format.js";
 import { hostProblems, hostState } from "../lib/health.js";
 import { usePoll } from "../lib/poll.js";
@@ -24,6 +24,7 @@ export function Host({ me, name }) {
   const [availability, setAvailability] = useState(null);
   const [rebooting, setRebooting] = useState(false);
   const withUsage = useUsage();
+  const hosts = usePoll("/v1/nodes", SLOW_MS).data ?? [];
   const host = polled.data?.node;
   const opposite = host?.availability === "drain" ? "active" : "drain";
   const actions = host && changesCluster(me) && html`
@@ -35,7 +36,7 @@ export function Host({ me, name }) {
       ${stays.map(staying).map(({ message, hint }) => html`<${Notice} tone="warn" text=${message} hint=${hint} />`)}
       ${isUp(host) && host.boot?.reboot_required && html`<${Notice} tone="idle" text="a system update needs a reboot" />`}
       <${Card} title="Whole machine"><${Machine} host=${withUsage(host)} /><//>
-      <${Card} title="Details"><${Facts} facts=${facts(host)} /><//>
+      <${Card} title="Details"><${Facts} facts=${facts(host, hosts)} /><//>
       <${Card} title=${host.liveness === "alive" ? "Replicas" : "Last known replicas"}>
         <${Replicas} me=${me} label="Replicas" replicas=${replicas} onHost />
       <//>
@@ -54,11 +55,17 @@ function Machine({ host }) {
   return html`<${Facts} facts=${{ CPU: cpuMeter(host), Memory: bytesMeter(host.usage.memory), ...Object.fromEntries(disks) }} />`;
 }
 
-const facts = (host) => ({
+/** A zone without a label is named after one of its hosts, and only matters if there is another zone. */
+function zoneOf({ zone }, hosts) {
+  if (!zone || hosts.some(({ labels }) => labels.zone === zone)) return zone;
+  return hosts.some((other) => other.zone && other.zone !== zone) && `hosts near ${zone} (measured)`;
+}
+
+const facts = (host, hosts) => ({
   "CPU reserved": `${number(host.reserved.cpu_millis / 1000)} of ${cores(host.capacity.cpu_millis / 1000)}`,
   "Memory reserved": `${bytes(host.reserved.memory)} of ${bytes(host.capacity.memory)}`,
   Address: host.address,
-  Zone: host.zone,
+  Zone: zoneOf(host, hosts),
   Platform: host.platform,
   muster: host.agent_version,
   Docker: host.engine_version,

@@ -1,12 +1,12 @@
-// The list of hosts, and the meters for the usage of their machines.
+// The list of hosts, the command that adds one, and the meters for the usage of their machines.
 
-import { NORMAL_MS, SLOW_MS } from "../lib/cluster.js";
+import { NORMAL_MS, SLOW_MS, changesCluster } from "../lib/cluster.js";
 import { bytes, cores } from "../lib/format.js";
 import { hostState, worstFirst } from "../lib/health.js";
 import { usePoll } from "../lib/poll.js";
 import { href } from "../lib/route.js";
 import { html, useState } from "../lib/ui.js";
-import { Badge, Card, Loaded, Meter, Page, Search, Table } from "../parts/basics.js";
+import { Badge, Card, Checkbox, Command, Field, Loaded, Meter, Notice, Page, Search, Table, Text } from "../parts/basics.js";
 import { Graphs } from "../parts/graphs.js";
 import { outcome } from "../parts/whatif.js";
 
@@ -43,14 +43,36 @@ const COLUMNS = {
   "Fullest disk": measured(fullestDisk),
 };
 
-export function Hosts() {
+const LOGIN = /^(\w[\w.-]*@)?(\w[\w.-]*|\[[\da-f:]+\])(:\d+)?$/i;
+
+/** The command logs in with the person's own SSH keys, so the page cannot run it. */
+function AddHost() {
+  const [typed, setTyped] = useState("");
+  const [installs, setInstalls] = useState(true);
+  const login = typed.trim() || "root@ADDRESS";
+  const target = login.includes("[") ? `'${login}'` : login;
+  return html`<${Card} title="Add a host">
+    <div class="form">
+      <p><${Text} text="Run this where \`muster nodes\` shows this cluster. It logs in with SSH, shows what is missing, installs it, and joins the machine." /></p>
+      <${Field} label="SSH login" value=${typed} onChange=${setTyped} placeholder="root@192.168.1.20" />
+      <${Checkbox} label="Install Docker if it is missing" value=${installs} onChange=${setInstalls} />
+    </div>
+    ${LOGIN.test(login)
+      ? html`<${Command} label="command" text="muster host add ${installs ? "--install-docker " : ""}${target}" />`
+      : html`<${Notice} tone="bad" role="alert" text="Enter \`USER@HOST\` or \`USER@HOST:PORT\`." />`}
+  <//>`;
+}
+
+export function Hosts({ me }) {
+  const [adding, setAdding] = useState(false);
   const hosts = usePoll("/v1/nodes", NORMAL_MS);
   const predictions = usePoll("/v1/whatif", SLOW_MS).data ?? [];
   const withUsage = useUsage();
   const row = (host) => ({ ...withUsage(host), prediction: predictions.find((one) => one.host === host.name) });
   const [filter, setFilter] = useState("");
   const matches = (host) => host.name.toLowerCase().includes(filter.trim().toLowerCase());
-  return html`<${Page} title="Hosts">
+  return html`<${Page} title="Hosts" actions=${changesCluster(me) && html`<button aria-expanded=${adding} onClick=${() => setAdding(!adding)}>Add a host</button>`}>
+    ${adding && html`<${AddHost} />`}
     <${Card} title="All hosts" actions=${html`<${Search} label="Find a host" value=${filter} onChange=${setFilter} />`}>
       <${Loaded} from=${hosts}>${(data) => html`
         <${Table} label="Hosts" columns=${COLUMNS} rows=${worstFirst(data.filter(matches).map(row), (host) => hostState(host).tone)}

@@ -4,8 +4,9 @@ import { SLOW_MS } from "../lib/cluster.js";
 import { bytes, cores, number } from "../lib/format.js";
 import { usePoll } from "../lib/poll.js";
 import { html } from "../lib/ui.js";
-import { Card, Facts, Loaded, Meter, Table } from "../parts/basics.js";
+import { Card, Facts, Loaded, Meter } from "../parts/basics.js";
 import { Git } from "../parts/git.js";
+import { Members } from "../parts/members.js";
 
 /** The key of each resource in the API, its title and its format. */
 const RESOURCES = [
@@ -20,16 +21,12 @@ const RESOURCES = [
 export function Project({ me, app }) {
   // The agent measures the volumes for this.
   const project = usePoll(`/v1/projects/${encodeURIComponent(app)}`, SLOW_MS);
-  const columns = { Name: ([name]) => name, Role: ([, role]) => role };
   return html`<${Git} me=${me} app=${app} />
-    <${Loaded} from=${project}>${({ limits, usage, members }) => html`
+    <${Loaded} from=${project}>${({ limits, usage, members, egress }) => html`
       <${Card} title="Limits">
         <${Facts} facts=${Object.fromEntries(RESOURCES.map(([key, title, format]) => [title, amount(usage[key], limits[key], format)]))} />
       <//>
-      <${Card} title="Members">
-        <${Table} label="Members" columns=${columns} rows=${Object.entries(members)}
-          empty="No members. Add one with \`muster project grant ${app} NAME deployer\`." />
-      <//>`}
+      <${Members} me=${me} title="Members" projects=${[{ app, members, egress }]} only />`}
     <//>`;
 }
 

@@ -1,17 +1,20 @@
-// The services of an app with their replicas and updates. Restarts and scales them.
+// The services of an app with their replicas and updates. Restarts and scales them, and adds sites.
 
 import { SLOW_MS, changesApp, useClusterPoll } from "../lib/cluster.js";
 import { count } from "../lib/format.js";
 import { rolloutState, serviceState } from "../lib/health.js";
+import { usePoll } from "../lib/poll.js";
 import { html, useState } from "../lib/ui.js";
 import { Card, Empty, Facts, Meter, Notice } from "../parts/basics.js";
 import { FailureOutput } from "../parts/output.js";
 import { AppAction } from "../parts/plan.js";
 import { Replicas } from "../parts/replicas.js";
+import { AddSite } from "../parts/site.js";
 import { SiteLink } from "./sites.js";
 
 export function Services({ me, app, detail }) {
   const [action, setAction] = useState(null);
+  const isEditable = usePoll("/v1/git", SLOW_MS).data?.every((source) => source.app !== app);
   const close = () => setAction(null);
   const { summary, services, replicas, warnings = [] } = detail;
   const replicasOf = (name) => replicas.filter((one) => one.replica.service === name);
@@ -25,10 +28,11 @@ export function Services({ me, app, detail }) {
       hint="Deploy again to confirm which one should run." />`}
     ${warnings.map((text) => html`<${Notice} tone="warn" text=${text} />`)}
     ${services.toSorted((a, b) => fails(b) - fails(a)).map((service) => html`<${Service} key=${service.service} me=${me} app=${app} service=${service}
-      replicas=${replicasOf(service.service)} onAction=${changesApp(me, app) && ((kind) => setAction({ kind, service }))} />`)}
+      replicas=${replicasOf(service.service)} isEditable=${isEditable} onAction=${changesApp(me, app) && ((kind) => setAction({ kind, service }))} />`)}
     ${others.length > 0 && html`<${Card} title="Other containers"><${Replicas} me=${me} label="Other containers" replicas=${others} /><//>`}
     ${!services.length && !others.length && html`<${Empty}>This app has no running services.<//>`}
     ${action?.kind === "scale" && html`<${Scale} app=${app} service=${action.service} onClose=${close} />`}
+    ${action?.kind === "site" && html`<${AddSite} app=${app} service=${action.service} onClose=${close} />`}
     ${action?.kind === "restart" && html`<${AppAction} app=${app} title="Restart ${name}" confirm="Restart"
       request=${{ action: "restart", services: [name] }} onClose=${close} />`}`;
 }
@@ -52,10 +56,11 @@ function Ports({ me, ports, replicas }) {
   })}</span>`;
 }
 
-function Service({ me, app, service, replicas, onAction }) {
+function Service({ me, app, service, replicas, isEditable, onAction }) {
   const { service: name, ready, wanted, urls = [], ports, scaling } = service;
   const rollout = rolloutState(service, app);
   const actions = onAction && html`
+    ${isEditable && html`<button aria-label="Add a site to ${name}" onClick=${() => onAction("site")}>Add a site</button>`}
     <button aria-label="Scale ${name}" onClick=${() => onAction("scale")}>Scale</button>
     <button aria-label="Restart ${name}" onClick=${() => onAction("restart")}>Restart</button>`;
   const facts = {
