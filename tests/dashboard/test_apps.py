@@ -83,6 +83,7 @@ class Apps(LabTest):
         editor.press_sequentially("    in")
         expect(page.get_by_role("option")).to_have_text(["init"])
         expect(card(page, "Checks")).to_contain_text("Error in line")
+        expect(page.locator(".syntax-comment").last).to_have_text("# pinned")
         self.assert_accessible(page, "edit")
         editor.press("Tab")
         page.get_by_role("option", name="false").click()
@@ -93,6 +94,8 @@ class Apps(LabTest):
         self.expect_served(page, "version 1.1")
         self.assertEqual(muster("config", "-p", "notes", "--source"), NOTES.replace(":1.0", ":1.1") + "    init: false")
 
+        if size == PHONE:
+            button(page, "Actions").click()
         button(page, "Roll back").click()
         confirm(page, "1 to replace", "Roll back")
         self.expect_served(page, "version 1.0")

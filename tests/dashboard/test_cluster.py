@@ -203,9 +203,9 @@ class OnCluster(LabTest):
         expect(page.get_by_text("h1 reaches")).to_have_count(0)
         expect(card(page, "writer")).to_contain_text("1 of 1 ready")
 
-    def test_the_first_view_does_not_load_the_terminal(self) -> None:
+    def test_the_first_view_does_not_load_the_terminal_or_the_highlighter(self) -> None:
         page = self.sign_in("gus", "viewer")
         expect(page.locator(".tiles")).to_contain_text("blog")
         loaded = page.evaluate("performance.getEntriesByType('resource').map((entry) => entry.name)")
         self.assertTrue(any("main.js" in name for name in loaded), loaded)
-        self.assertEqual([name for name in loaded if "xterm" in name], [])
+        self.assertEqual([name for name in loaded if "xterm" in name or "prism" in name], [])

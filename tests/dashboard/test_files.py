@@ -7,8 +7,10 @@ from pathlib import Path
 
 from .browser import PAGE
 
-PLAIN_BYTES_MAX = 250_000
-COMPRESSED_BYTES_MAX = 200_000
+PLAIN_BYTES_MAX = 350_000
+COMPRESSED_BYTES_MAX = 260_000
+# Libraries that only the view that needs them loads.
+ON_DEMAND = ("xterm", "prism", "js-yaml")
 FILES = {file for file in PAGE.rglob("*") if file.suffix in (".html", ".css", ".js")}
 
 
@@ -21,9 +23,9 @@ def imported(module: Path) -> set[Path]:
 
 class Files(unittest.TestCase):
     def test_the_page_is_small(self) -> None:
-        plain = sum(file.stat().st_size for file in FILES if not file.name.startswith("xterm"))
+        plain = sum(file.stat().st_size for file in FILES if not file.name.startswith(ON_DEMAND))
         compressed = sum(len(gzip.compress(file.read_bytes(), 6)) for file in FILES)
-        print(f"figure: page without the terminal: {plain} bytes; everything with gzip: {compressed} bytes")
+        print(f"figure: page without libraries on demand: {plain} bytes; everything with gzip: {compressed} bytes")
         self.assertLess(plain, PLAIN_BYTES_MAX)
         self.assertLess(compressed, COMPRESSED_BYTES_MAX)
 

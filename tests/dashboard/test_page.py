@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from playwright.sync_api import expect
 
 from . import samples
-from .browser import DESKTOP, MARKUP, PHONE, button, card, confirm, heading, link, visit
+from .browser import DESKTOP, MARKUP, PHONE, THEMES, button, card, confirm, heading, link, visit
 from .fake_agent import FakeAgentTest, Refusal, Stream
 from .samples import Json
 
@@ -41,6 +41,29 @@ WATCH_TASKS = """() => {
   const note = (list) => { longest = Math.max(longest, ...list.getEntries().map((task) => task.duration)) };
   new PerformanceObserver(note).observe({ type: "longtask" });
 }"""
+
+# The lowest contrast of the editor's colours, on its background and on the mark of a problem.
+LOWEST_CONTRAST = """() => {
+  const canvas = new OffscreenCanvas(1, 1).getContext("2d", { willReadFrequently: true });
+  const luminance = (...layers) => {
+    for (canvas.fillStyle of layers) canvas.fillRect(0, 0, 1, 1);
+    const linear = (value) => (value <= 0.04045 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4);
+    const [red, green, blue] = [...canvas.getImageData(0, 0, 1, 1).data].map((byte) => linear(byte / 255));
+    return 0.2126 * red + 0.7152 * green + 0.0722 * blue + 0.05;
+  };
+  const [card, mark] = [".card", ".mark"].map((name) => getComputedStyle(document.querySelector(name)).backgroundColor);
+  const texts = [...document.querySelectorAll(".colours span")].map((span) => luminance(getComputedStyle(span).color));
+  const ratios = [luminance(card), luminance(card, mark)].flatMap((a) => texts.map((b) => Math.max(a / b, b / a)));
+  return Math.min(...ratios);
+}"""
+COLOURED = f"""# {MARKUP}
+services:
+  web: &web
+    image: "shop-web:1.5"
+    init: true
+    cpus: 2
+    command: wget http://shop/#top &amp;{" --quiet" * 30} end
+"""
 
 
 class WithFakeAgent(FakeAgentTest):
@@ -152,6 +175,60 @@ class WithFakeAgent(FakeAgentTest):
         button(page, "Sign in").click()
         link(page, "Deploy an app").click()
         expect(page.get_by_role("textbox", name="compose.yaml")).to_have_value("services: {}")
+
+    def test_the_editor_colours_its_text_and_works_without_colours(self) -> None:
+        page = self.start({**samples.troubled("broken"), "/v1/git": []}, "apps/shop")
+        expect(link(page, "Edit")).to_be_visible()
+        self.assertFalse(page.evaluate("'Prism' in window"))
+        link(page, "Edit").click()
+        editor, colours = page.get_by_role("textbox", name="compose.yaml"), page.locator(".colours")
+        editor.fill(COLOURED)
+        expect(colours.locator(".syntax-key")).to_have_text(["services", "web", "image", "init", "cpus", "command"])
+        expect(colours.locator(".syntax-comment")).to_have_text([f"# {MARKUP}"])
+        self.assertEqual(colours.text_content(), COLOURED)
+        self.assert_no_markup(page)
+        expect(page.locator(".mark")).to_be_visible()
+        for theme in THEMES:
+            page.emulate_media(color_scheme=theme)
+            self.assertGreaterEqual(page.evaluate(LOWEST_CONTRAST), 4.5, theme)
+        for width, height in [DESKTOP, PHONE]:
+            page.set_viewport_size({"width": width, "height": height})
+            expect(colours).to_have_css("font", editor.evaluate("(area) => getComputedStyle(area).font"))
+            self.assertEqual(colours.bounding_box(), editor.bounding_box())
+        editor.evaluate("(area) => { area.scrollLeft = 200 }")
+        expect(colours.locator("> div")).to_have_css("translate", "-200px")
+
+        editor.fill("# a long file\n" * 4000)
+        expect(colours).to_be_hidden()
+        expect(editor).not_to_have_css("color", "rgba(0, 0, 0, 0)")
+        button(page, ".env").click()
+        page.get_by_role("textbox", name=".env").fill("NAME=value")
+        expect(colours.locator(".syntax-key")).to_have_text("NAME")
+
+        page.route("**/prism.js", lambda route: route.abort())
+        with page.expect_event("requestfailed", lambda request: request.url.endswith("/prism.js")):
+            page.reload()
+        editor.fill(COLOURED)
+        expect(card(page, "Checks")).to_contain_text("No errors")
+        expect(editor).not_to_have_css("color", "rgba(0, 0, 0, 0)")
+
+    def test_a_phone_shows_the_content_first_and_the_actions_on_request(self) -> None:
+        page = self.start(samples.healthy(2, {"shop": {"web": 2}}), "apps/shop/logs", PHONE)
+        expect(page.get_by_role("log")).to_contain_text(MARKUP)
+        self.assertLess(page.get_by_role("log").evaluate("(log) => log.getBoundingClientRect().top"), 260)
+        expect(link(page, "Shell")).to_be_in_viewport(ratio=1)
+        expect(button(page, "Remove")).to_be_hidden()
+        self.assert_accessible(page, "phone-logs")
+        button(page, "Actions").click()
+        expect(button(page, "Remove")).to_be_visible()
+        self.assert_accessible(page, "phone-actions")
+        visit(page, "apps/shop/history")
+        expect(button(page, "Remove")).to_be_hidden()
+        expect(link(page, "History")).to_be_in_viewport(ratio=1)
+        page.set_viewport_size({"width": 320, "height": 568})
+        for section in page.get_by_role("navigation", name="Main").get_by_role("link").all():
+            expect(section).to_be_in_viewport(ratio=1)
+            self.assertTrue(section.evaluate("(link) => link.scrollWidth <= link.clientWidth"))
 
     def test_a_hidden_tab_makes_no_requests_and_resumes_without_repeating_lines(self) -> None:
         responses = samples.troubled("broken")

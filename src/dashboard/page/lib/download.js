@@ -27,6 +27,10 @@ export async function download({ path, body, name, isComplete, broken, tooLarge 
   const blob = await new Response(response.body.pipeThrough(limit), response).blob().catch(() => null);
   if (size > DOWNLOAD_MAX) throw new ApiError(0, `the download is larger than ${bytes(DOWNLOAD_MAX)}, so nothing was saved`, tooLarge);
   if (!blob || !(await isComplete(blob, response.headers))) throw new ApiError(0, broken.message, broken.hint);
+  saveFile(blob, name);
+}
+
+export function saveFile(blob, name) {
   const href = URL.createObjectURL(blob);
   Object.assign(document.createElement("a"), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), KEEP_MS);

@@ -17,6 +17,17 @@ const EVENTS_SECONDS = 86400;
 const TERMINAL_CODES = /\x1b\[[0-9;?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f]/g;
 const TIMESTAMP = /^\d{4}-\d\d-\d\dT\S+ /;
 
+/** Splits a line of a log into its timestamp with the space after it, that time in seconds, and the rest. */
+export function splitLine(line) {
+  const stamp = TIMESTAMP.exec(line)?.[0] ?? "";
+  return { stamp, at: Date.parse(stamp.trim()) / 1000 || now(), text: line.slice(stamp.length) };
+}
+
+function printable(text) {
+  const cut = text.length - CHARACTERS_MAX;
+  return text.slice(0, CHARACTERS_MAX).replace(TERMINAL_CODES, "") + (cut > 0 ? `… (${cut} more characters)` : "");
+}
+
 /** Rows in the order of their time `at`. A row with `skipped` stands for that many lines. */
 export class Rows {
   shown = [];
@@ -112,14 +123,39 @@ export class LogReader {
   }
 
   take({ replica, host, stderr, line, container = `${host}/${replica.service}/${replica.index}` }) {
-    const stamp = TIMESTAMP.exec(line)?.[0] ?? "";
+    const { stamp, at, text } = splitLine(line);
     if (stamp && !this.positions.isNew(`${container} ${stderr}`, stamp)) return false;
-    const at = Date.parse(stamp.trim()) / 1000 || now();
     this.resume.set(container, at);
-    const cut = line.length - stamp.length - CHARACTERS_MAX;
-    const text = line.slice(stamp.length, stamp.length + CHARACTERS_MAX).replace(TERMINAL_CODES, "");
-    this.rows.add({ at, replica, host, stderr, text: cut > 0 ? `${text}… (${cut} more characters)` : text });
+    this.rows.add({ at, replica, host, container, stderr, text: printable(text) });
     return true;
+  }
+}
+
+/** Reads `/v1/logs` once, including removed containers, and keeps the last rows before `until`. */
+export class PastLogReader {
+  isFinite = true;
+  kept = [];
+  nextKey = 0;
+
+  constructor(query, until = Infinity) {
+    // The agent knows no end time, and filters after it has taken the tail.
+    const tail = until === Infinity && !query.grep ? ROWS_MAX : undefined;
+    this.query = { ...query, tail, previous: "also", timestamps: true, notes: true };
+    this.until = until;
+  }
+
+  ask() {
+    return this.query;
+  }
+
+  take({ line, ...source }) {
+    const { at, text } = splitLine(line);
+    if (at < this.until) this.kept.push({ ...source, key: this.nextKey++, at, text: printable(text) });
+    if (this.kept.length >= 2 * ROWS_MAX) this.kept = this.lastRows();
+  }
+
+  lastRows() {
+    return this.kept.toSorted((a, b) => a.at - b.at).slice(-ROWS_MAX);
   }
 }
 

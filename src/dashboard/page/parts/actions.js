@@ -2,7 +2,7 @@
 
 import { appPath, get, postSlowly } from "../lib/api.js";
 import { managesApp } from "../lib/cluster.js";
-import { html, useLoaded, useState } from "../lib/ui.js";
+import { html, useEffect, useLoaded, useState } from "../lib/ui.js";
 import { Checkbox, Field, Notice } from "./basics.js";
 import { AppAction } from "./plan.js";
 
@@ -45,8 +45,11 @@ const DIALOGS = {
   Remove,
 };
 
-export function AppActions({ me, app, git, detail: { summary, services, replicas } }) {
+/** On a phone, the buttons are folded away, and fold again when the `tab` changes. */
+export function AppActions({ me, app, git, tab, detail: { summary, services, replicas } }) {
   const [open, setOpen] = useState(null);
+  const [isUnfolded, setUnfolded] = useState(false);
+  useEffect(() => setUnfolded(false), [tab]);
   const runs = services.some((service) => !service.held);
   const offered = {
     Start: services.some((service) => service.held) || replicas.some((replica) => replica.past?.stopped_by_hand),
@@ -56,7 +59,9 @@ export function AppActions({ me, app, git, detail: { summary, services, replicas
     "Roll back": summary.sequence > 1,
     Remove: summary.intent === "run",
   };
-  return html`${Object.keys(DIALOGS).map((name) => offered[name] && html`
+  return html`<button class="unfold" aria-expanded=${isUnfolded} onClick=${() => setUnfolded(!isUnfolded)}>Actions</button>
+    <div class="folded">${Object.keys(DIALOGS).map((name) => offered[name] && html`
       <button key=${name} class=${name === "Remove" ? "bad" : null} onClick=${() => setOpen(name)}>${name}</button>`)}
+    </div>
     ${open && html`<${DIALOGS[open]} me=${me} app=${app} git=${git} onClose=${() => setOpen(null)} />`}`;
 }

@@ -1,7 +1,8 @@
-// A text area for code, with line numbers, marks for problems, and completion.
+// A text area for code, with colours, line numbers, marks for problems, and completion.
 
 import { suggest } from "../lib/complete.js";
-import { html, useId, useState } from "../lib/ui.js";
+import { loadTokenizer } from "../lib/syntax.js";
+import { html, useId, useLoaded, useMemo, useState } from "../lib/ui.js";
 import { SEVERITY_TONES } from "./plan.js";
 
 const LINES_MIN = 18;
@@ -15,7 +16,7 @@ export function selectLine(area, line) {
   const start = lines.slice(0, line - 1).reduce((length, text) => length + text.length + 1, 0);
   area.focus({ preventScroll: true });
   area.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
-  area.parentNode.querySelector(`[data-line="${line}"]`)?.scrollIntoView({ block: "center" });
+  area.closest(".code").querySelector(`[data-line="${line}"]`)?.scrollIntoView({ block: "center" });
 }
 
 /** Starts a new line with the same indentation. */
@@ -24,10 +25,23 @@ function breakLine({ value, selectionStart }) {
   return type(`\n${/^ */.exec(line)[0]}${/: *$/.test(line) ? "  " : ""}`);
 }
 
+const painted = (tokens) => [tokens].flat().map((token) => (
+  typeof token === "string" ? token : html`<span class="syntax-${token.type}">${painted(token.content)}</span>`));
+
+/** Returns the text in colours, or null if there are none. The editor works without them. */
+function useColours(text, language) {
+  const tokenize = useLoaded(async () => language && loadTokenizer(), language).data;
+  return useMemo(() => {
+    const tokens = language && tokenize?.(text, language);
+    return tokens ? painted(tokens) : null;
+  }, [text, language, tokenize]);
+}
+
 /** It is as tall as its text, so that numbers and marks scroll with it. Tab moves the focus, unless it completes. */
-export function Code({ area, label, text, placeholder, readOnly, keys, problems, onChange }) {
+export function Code({ area, label, text, language, placeholder, readOnly, keys, problems, onChange }) {
   const id = useId();
   const [menu, setMenu] = useState(null);
+  const colours = useColours(text, language);
   const close = () => setMenu(null);
   const onInput = ({ target: { value, selectionStart } }) => {
     onChange(value);
@@ -52,15 +66,22 @@ export function Code({ area, label, text, placeholder, readOnly, keys, problems,
       if (event.key === "Enter" && breakLine(event.target)) event.preventDefault();
     }
   };
+  // The coloured copy lies behind the text area, whose own text is transparent.
+  const onScroll = ({ target }) => {
+    target.previousElementSibling.firstElementChild.style.translate = `${-target.scrollLeft}px`;
+  };
   const nLines = Math.max(LINES_MIN, text.split("\n").length + 1);
   return html`<div class="code">
     <pre aria-hidden="true">${Array.from({ length: nLines }, (_, n) => n + 1).join("\n")}</pre>
     ${problems.filter((problem) => problem.line).map(({ line, severity }) => html`
       <div class="mark ${SEVERITY_TONES[severity]}" data-line=${line} style=${{ "--line": String(line - 1) }} />`)}
-    <textarea ref=${area} aria-label=${label} rows=${nLines} wrap="off" spellcheck=${false} autocapitalize="off" autocomplete="off"
-      placeholder=${placeholder} readonly=${readOnly} value=${text} aria-autocomplete=${keys ? "list" : null}
-      aria-controls=${menu && id} aria-activedescendant=${menu && `${id}-${menu.chosen}`}
-      onKeyDown=${onKeyDown} onInput=${onInput} onBlur=${close} onClick=${close} />
+    <div class="layers">
+      <div class="colours" hidden=${!colours} inert aria-hidden="true"><div>${colours}</div></div>
+      <textarea ref=${area} aria-label=${label} rows=${nLines} wrap="off" spellcheck=${false} autocapitalize="off" autocomplete="off"
+        placeholder=${placeholder} readonly=${readOnly} value=${text} aria-autocomplete=${keys ? "list" : null}
+        aria-controls=${menu && id} aria-activedescendant=${menu && `${id}-${menu.chosen}`}
+        onKeyDown=${onKeyDown} onInput=${onInput} onScroll=${onScroll} onBlur=${close} onClick=${close} />
+    </div>
     ${menu && html`<ul id=${id} class="suggestions" role="listbox" aria-label="Suggestions"
       style=${{ "--line": String(menu.line), "--column": String(menu.column) }}>
       ${menu.items.map((item, n) => html`<li id="${id}-${n}" role="option" aria-selected=${n === menu.chosen}

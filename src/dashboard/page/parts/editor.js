@@ -2,6 +2,7 @@
 
 import { get } from "../lib/api.js";
 import { count, sentence } from "../lib/format.js";
+import { languageOf } from "../lib/syntax.js";
 import { html, useEffect, useLoaded, useRef, useSettled, useState } from "../lib/ui.js";
 import { Card, ErrorNotice, Notice, Select, Text } from "./basics.js";
 import { Code, selectLine } from "./code.js";
@@ -15,7 +16,7 @@ const TABS_MAX = 6;
  * Each of `files` is `{name, text, isCompose, readOnly, placeholder, note}`. `request` deploys them, unless `missing`
  * says what has to be entered first.
  */
-export function Editor({ app, files, request, missing, actions, onChange, onApplied }) {
+export function Editor({ app, isNew, files, request, missing, actions, onChange, onApplied }) {
   const [shown, setShown] = useState({});
   const [reviewing, setReviewing] = useState(false);
   const area = useRef();
@@ -35,8 +36,8 @@ export function Editor({ app, files, request, missing, actions, onChange, onAppl
         </div>
         ${file.note && html`<${Notice} tone="idle" text=${file.note} />`}
         <${Code} key=${file.name} area=${area} label=${file.name} text=${file.text} placeholder=${file.placeholder} readOnly=${file.readOnly}
-          keys=${file.isCompose && keys} problems=${problems} onChange=${(text) => onChange(file, text)} />
-        <p class="more">Services that the files do not list are removed.</p>
+          language=${languageOf(file)} keys=${file.isCompose && keys} problems=${problems} onChange=${(text) => onChange(file, text)} />
+        ${!isNew && html`<p class="more">If you take a service out of these files, it is removed from this app.</p>`}
       <//>
       <${Card} title="Checks" actions=${review}><${Checks} missing=${missing} check=${check} onLine=${setShown} /><//>
     </div>

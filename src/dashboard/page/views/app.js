@@ -21,12 +21,12 @@ import { Shell } from "./shell.js";
 
 const TABS = {
   services: Services,
-  settings: Settings,
   logs: Logs,
+  shell: Shell,
+  settings: Settings,
   graphs: ({ app }) => html`<${Graphs} path=${appPath(app, "/trends")} />`,
   events: EventFeed,
   history: History,
-  shell: Shell,
   project: Project,
 };
 
@@ -40,9 +40,13 @@ export function App({ me, name: app, tab, query }) {
   const mayChange = changesApp(me, app);
   const tabs = Object.keys(TABS).filter((name) => name !== "shell" || mayChange);
   const current = tabs.includes(tab) ? tab : "services";
+  // On a phone, the tabs scroll sideways.
+  useEffect(() => {
+    document.querySelector(".tabs [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+  }, [current]);
   const actions = html`
     ${git?.running_commit && html`<span class="hint">From Git</span><${Commit} url=${git.url} id=${git.running_commit} />`}
-    ${mayChange && data && html`<${AppActions} me=${me} app=${app} git=${git} detail=${data} />`}
+    ${mayChange && data && html`<${AppActions} me=${me} app=${app} git=${git} tab=${current} detail=${data} />`}
     ${mayChange && !git && html`<a class="button primary" href=${href("deploy", app)}>Edit</a>`}`;
   return html`<${Page} title=${app} parent="Apps" state=${data && appState(data.summary, data)} actions=${actions}>
     <${Tabs} label="App" current=${sentence(current)} links=${Object.fromEntries(tabs.map((name) => [sentence(name), href("apps", app, name)]))} />
