@@ -39,7 +39,7 @@ if has mypy "types of Python" "pipx install mypy"; then
   done
 fi
 if has oxlint "JavaScript of the dashboard" "npm install --global oxlint"; then
-  oxlint --config tests/dashboard/oxlint.json --deny-warnings src/dashboard/page/{main.js,lib,parts,views}
+  oxlint --config tests/dashboard/oxlint.json --deny-warnings src/dashboard/page/{main.js,forms,lib,parts,views}
 fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning

@@ -64,12 +64,19 @@ def trends(names: list[str]) -> Json:
     return {"start": int(time.time()) - 3600, "step_seconds": 15, "series": series, "missing": []}
 
 
+def protection(sets: list[Json], **changed: Any) -> Json:
+    """Returns a plan for standby copies, which are off."""
+    settings = {"copies": 0, "every": 300, "auto": False, "sync": False, "choices": {}, "changed": False}
+    return {**settings, "sets": sets, "disks": [], "notes": [], "databases": [], **changed}
+
+
 def healthy(n_hosts: int, apps: dict[str, dict[str, int]]) -> Json:
     """Returns responses by path."""
     hosts = [host(n) for n in range(1, n_hosts + 1)]
     details = {name: app(name, sizes, n_hosts) for name, sizes in apps.items()}
     replicas = [replica for detail in details.values() for replica in detail["replicas"]]
-    site = {"host": "shop.example.org", "app": "shop", "service": "web", "certificate": "acme", "issuer": "R11"}
+    site = {"host": "shop.example.org", "app": "shop", "certificate": "acme", "issuer": "R11"}
+    site["service"] = "web" if "web" in apps["shop"] else next(iter(apps["shop"]))
     return {
         "/v1/session": {"token": "token", "expires": int(time.time()) + 3600},
         "/v1/me": {"name": "anna", "role": "operator", "projects": {}},
@@ -82,6 +89,9 @@ def healthy(n_hosts: int, apps: dict[str, dict[str, int]]) -> Json:
         "/v1/volumes/backups": {"settings": None, "hosts": []},
         "/v1/volumes/tasks": [],
         "/v1/alerts": {"channels": [], "open": []},
+        "/v1/networks/addresses": [],
+        "/v1/volumes/protect": protection([]),
+        "/v1/volumes/witness": {"location": None, "problems": {}},
         "/v1/git": [],
         "/v1/images/outdated": {"policy": {}, "services": []},
         "/v1/trends": trends([one["name"] for one in hosts]),

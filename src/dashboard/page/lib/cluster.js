@@ -35,12 +35,14 @@ const stamp = (app) => `${app.revision} ${app.ready} ${app.wanted}`;
 /**
  * Returns a map from app names to `{detail, error}`. The list of apps says nothing about updates and failures, and
  * polling every app would be expensive. So an app is only requested again soon if it changed or has not settled.
+ * A failover leaves no trace in the list, so all are requested again after the tab was hidden, or when `epoch` changes.
  */
-export function useAppDetails(apps = []) {
+export function useAppDetails(apps = [], epoch = "") {
   const known = useRef(new Map()).current;
   const [, setRound] = useState(0);
   const isVisible = useShared(visible);
   const stamps = apps.map((app) => `${app.app} ${stamp(app)}`).join();
+  useEffect(() => known.forEach((entry) => Object.assign(entry, { stamp: null })), [epoch, isVisible]);
   useEffect(() => {
     if (!isVisible) return undefined;
     let timer;

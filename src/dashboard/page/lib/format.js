@@ -43,6 +43,9 @@ export function clock(at) {
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map((n) => String(n).padStart(2, "0")).join(":");
 }
 
+/** Describes which backups are kept: `7 daily, 5 weekly`. */
+export const retention = (keep) => Object.entries(keep).filter(([, n]) => n).map(([period, n]) => `${n} ${period}`).join(", ");
+
 export const replicaName = ({ service, index }) => `${service}/${index}`;
 
 export const shortCommit = (id) => id.slice(0, 7);

@@ -100,6 +100,15 @@ export function appState(app, detail) {
   return detail && !detail.settled ? state("busy", "settling") : state("good", "running");
 }
 
+/** Returns the failover of the last day that lost writes, or may have. The agent gives it as the reason of a replica. */
+function lossyFailover(app, detail) {
+  const isLossy = ({ reason }) => reason?.startsWith("failed over from") && !reason.includes(" with every commit");
+  const replica = detail?.replicas.find(isLossy);
+  return replica && failover(app, `\`${replicaName(replica.replica)}\` ${replica.reason}`);
+}
+
+const failover = (app, text) => ({ tone: "warn", title: `\`${app}\` has failed over`, text, link: href("apps", app) });
+
 export function appProblems(app, detail) {
   const problem = (tone, title, text) => ({ tone, title, text, link: href("apps", app.app) });
   const name = `\`${app.app}\``;
@@ -121,10 +130,34 @@ export function appProblems(app, detail) {
     const text = `revision ${app.sequence} won; deploy again to confirm which one should run`;
     problems.push(problem("warn", `${name} was changed in two places at once`, text));
   }
-  return [...problems, ...(detail?.warnings ?? []).map((text) => problem("warn", `${name} has a network problem`, text))];
+  return [
+    ...problems,
+    lossyFailover(app.app, detail),
+    ...(detail?.reduced_protection ?? []).map((text) => problem("warn", `A failover of ${name} would lose commits`, text)),
+    // These are about networks and snapshots.
+    ...(detail?.warnings ?? []).map((text) => problem("warn", `${name} has a warning`, text)),
+  ].filter(Boolean);
 }
 
-export function siteState(site, now) {
+/** Returns the state of a site whose service cannot answer, or null. `entry` is the result of `useAppDetails`. */
+function siteOutage(site, entry) {
+  if (!entry?.detail || entry.error) return state("idle", "unknown");
+  const service = entry.detail.services.find((one) => one.service === site.service);
+  if (service?.held) return state("idle", service.held);
+  // The next request starts a service that has scaled to zero.
+  if (service?.wanted === 0) return service.scaling ? null : state("idle", "stopped");
+  return service?.ready > service?.completed ? null : state("bad", "down");
+}
+
+/** Returns a state with `isReady`, which needs a valid certificate and a replica that answers. */
+export function siteState(site, now, details) {
+  const outage = siteOutage(site, details.get(site.app));
+  const certificate = certificateState(site, now);
+  if (certificate.tone === "bad" && outage?.tone !== "bad") return certificate;
+  return outage ?? (site.withheld ? state("warn", "withheld") : { ...certificate, isReady: true });
+}
+
+function certificateState(site, now) {
   if (site.expires && site.expires < now) return state("bad", "expired");
   if (site.problem) return state("bad", "failing");
   if (site.expires && site.expires < now + EXPIRY_SECONDS) return state("warn", "expires soon");
@@ -132,13 +165,24 @@ export function siteState(site, now) {
   return state("good", "HTTPS");
 }
 
-export function siteProblems(ingress, now) {
-  return ingress.sites.flatMap((site) => {
-    const { tone } = siteState(site, now);
-    if (tone !== "bad" && tone !== "warn") return [];
-    const text = site.problem ?? `it ${site.expires < now ? "expired" : "expires"} ${relative(site.expires, now)}`;
-    return [{ tone, title: `The certificate of \`${site.host}\` needs attention`, text, link: href("sites") }];
+export function siteProblems(ingress, now, details) {
+  // The names of the dashboard have certificates, but no app.
+  return [...ingress.sites, ...(ingress.dashboard ?? [])].flatMap((site) => {
+    const problem = (tone, title, text) => ({ tone, title, text, link: href("sites") });
+    const name = `\`${site.host}\``;
+    const { tone } = certificateState(site, now);
+    const expiry = `it ${site.expires < now ? "expired" : "expires"} ${relative(site.expires, now)}`;
+    const isDown = siteOutage(site, details.get(site.app))?.tone === "bad";
+    return [
+      isDown && problem("bad", `${name} is down`, `no replica of \`${site.app}/${site.service}\` is ready`),
+      site.withheld && problem("warn", `${name} is not served as configured`, site.withheld),
+      (tone === "bad" || tone === "warn") && problem(tone, `The certificate of ${name} needs attention`, site.problem ?? expiry),
+    ].filter(Boolean);
   });
+}
+
+export function addressProblems({ address, problem: text }) {
+  return text ? [{ tone: "bad", title: `Floating address \`${address}\` does not work`, text, link: href("hosts") }] : [];
 }
 
 export function backupProblems({ hosts, apps = [], settings_failure: settingsFailure }) {
@@ -168,9 +212,24 @@ export function gitProblems({ app, error, pending_commit: pending, drift }) {
   ].filter(Boolean);
 }
 
-/** Returns the open alerts that no other check covers. */
-export function alertProblems(alerts) {
-  return alerts.open.flatMap(({ kind, subject, message }) => {
+/** Returns the `found` problems, with channels that fail and the open alerts that no other check covers. */
+export function withAlerts(found, { channels, open }) {
+  const failing = channels.filter(({ failures }) => failures?.length).map(({ name, failures: [{ host, reason }] }) =>
+    ({ tone: "bad", title: `Channel \`${name}\` gets no messages`, text: `\`${host}\`: ${reason}`, link: href("events") }));
+  const own = openAlerts(open);
+  // The alert about a failover also says where the old data is.
+  const known = found.filter(({ title }) => !own.some((problem) => problem.title === title));
+  // The other alerts have a check of their own, but all is not well while one is open.
+  const isExplained = [...known, ...own].some(({ tone }) => tone !== "busy");
+  const others = isExplained ? [] : open.map(({ message }) => ({ tone: "warn", title: "An alert is open", text: message, link: href("events") }));
+  return [...known, ...failing, ...own, ...others];
+}
+
+function openAlerts(open) {
+  return open.flatMap(({ kind, subject, message }) => {
+    const [, name, topic] = /^(.+)\.(failover|standby|witness)$/.exec(subject) ?? [];
+    if (topic === "failover" && kind === "host_down") return [failover(name, message)];
+    if (topic) return [{ tone: "warn", title: `The protection of \`${name}\` is reduced`, text: message, link: href("storage") }];
     if (kind === "job_failed") {
       return [{ tone: "bad", title: `Job \`${subject}\` failed`, text: message, link: href("apps", subject.split("/")[0]) }];
     }

@@ -1,7 +1,7 @@
 // Volumes and their backups.
 
 import { NORMAL_MS, SLOW_MS, changesApp, changesCluster, seesCluster, useClusterPoll } from "../lib/cluster.js";
-import { bytes, count } from "../lib/format.js";
+import { bytes, count, retention } from "../lib/format.js";
 import { unfinishedHint } from "../lib/health.js";
 import { usePoll } from "../lib/poll.js";
 import { href } from "../lib/route.js";
@@ -9,6 +9,7 @@ import { html, useState } from "../lib/ui.js";
 import { Badge, Card, Empty, Facts, Loaded, MissingHosts, Notice, Page, Table, Text, Time } from "../parts/basics.js";
 import { Move } from "../parts/move.js";
 import { PlanDialog } from "../parts/plan.js";
+import { useForm } from "../parts/protection.js";
 import { Restore } from "../parts/restore.js";
 import { Tasks, startTask } from "../parts/tasks.js";
 
@@ -31,16 +32,21 @@ const DATABASE_COLUMNS = {
 
 const failed = (reason) => html` <${Badge} tone="bad" label="failed" /><p class="hint"><${Text} text=${reason} /></p>`;
 
-function lastBackup(backups, { host, name }) {
-  const backup = backups.hosts.find((one) => one.host === host)?.volumes.find((one) => one.volume === name);
-  return html`${backup?.last ? html`<${Time} at=${backup.last} />` : "none from this host"}
-    ${backup?.failure && failed(backup.failure)}`;
+/** After a move or a failover, the last backup of a volume is from its previous host. */
+function lastBackup(backups, volume) {
+  const all = backups.hosts.flatMap(({ host, volumes }) => volumes.filter((one) => one.volume === volume.name).map((one) => ({ ...one, host })));
+  const own = all.find((one) => one.host === volume.host);
+  const candidates = volume.isPerHost || !isCurrent(volume) ? [own] : all;
+  const [newest] = candidates.filter((one) => one?.last).toSorted((a, b) => b.last - a.last);
+  // A host forgets the backups of a volume that it no longer has, but the repository keeps them.
+  const isAppSaved = backups.apps?.some(({ app, saved }) => saved && volume.apps.includes(app));
+  const none = isAppSaved ? html`none on this host yet<p class="hint">The repository keeps any earlier ones.</p>` : "none";
+  return html`${newest ? html`<${Time} at=${newest.last} />${newest.host !== volume.host && `, on ${newest.host}`}` : none}
+    ${own?.failure && failed(own.failure)}`;
 }
 
 /** Returns true for the copy of a volume that its apps use. */
 const isCurrent = ({ name, apps, used_on: usedOn, about }) => apps.length > 0 && !usedOn && !about && !name.endsWith(".incoming");
-
-const retention = (keep) => Object.entries(keep).filter(([, n]) => n).map(([period, n]) => `${n} ${period}`).join(", ");
 
 function BackUp({ settings: { repository, schedule, keep }, onClose }) {
   const problems = [
@@ -61,6 +67,7 @@ export function Storage({ me }) {
   const volumes = usePoll("/v1/volumes", 2 * SLOW_MS);
   const backups = useClusterPoll(me, "/v1/volumes/backups", NORMAL_MS);
   const [{ Dialog, chosen }, open] = useState({});
+  const [form, openForm] = useForm();
   const mayChange = changesCluster(me);
   const mayRead = ({ apps }) => mayChange || apps.some((app) => changesApp(me, app));
   const settings = backups.data?.settings;
@@ -84,6 +91,7 @@ export function Storage({ me }) {
   const progress = (backups.data?.hosts ?? []).map(({ host, doing }) => doing && `\`${host}\`: ${doing}`);
   return html`<${Page} title="Storage" actions=${mayChange && settings && html`<button class="primary" onClick=${() => open({ Dialog: BackUp })}>Back up now</button>`}>
     <${Tasks} me=${me} mayCancel=${mayChange} progress=${progress} />
+    ${form}
     ${Dialog && (chosen || settings) && html`<${Dialog} volume=${chosen} settings=${settings} onClose=${() => open({})} />`}
     <${Card} title="Volumes">
       <${Loaded} from=${volumes}>${({ silent }) => html`
@@ -94,7 +102,9 @@ export function Storage({ me }) {
     ${volumes.data?.databases && html`<${Card} title="Synchronous copies">
       <${Table} label="Synchronous copies" columns=${DATABASE_COLUMNS} rows=${volumes.data.databases} />
     <//>`}
-    ${seesCluster(me) && html`<${Card} title="Backups" actions=${mayChange && settings && html`<a class="button" href=${href("backups")}>Browse backups</a>`}>
+    ${seesCluster(me) && html`<${Card} title="Backups" actions=${mayChange && backups.data && html`
+      <button onClick=${() => openForm("backups", { current: backups.data })}>${settings ? "Change backups" : "Set up backups"}</button>
+      ${settings && html`<a class="button" href=${href("backups")}>Browse backups</a>`}`}>
       <${Loaded} from=${backups}>${(data) => html`
         ${data.apps?.map(({ app, unfinished_restore: command }) => command && html`
           <${Notice} tone="warn" text="The restore of \`${app}\` is unfinished" hint=${unfinishedHint(command)} />`)}
@@ -119,7 +129,7 @@ const APP_COLUMNS = {
 };
 
 function Backups({ settings, hosts, apps = [], settings_failure: settingsFailure }) {
-  if (!settings) return html`<${Empty}>Volumes are not backed up. Choose a repository with <code>muster backup set</code>.<//>`;
+  if (!settings) return html`<${Empty}>Volumes are not backed up.<//>`;
   const { repository, schedule, keep, test_days: testDays } = settings;
   const next = Math.min(...hosts.map((host) => host.next ?? Infinity));
   const facts = {
