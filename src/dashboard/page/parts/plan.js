@@ -49,6 +49,10 @@ export function PlanDialog({ title, confirm, danger, locked, input, plan, apply,
   useLayoutEffect(() => dialog.current.showModal(), []);
   useEffect(() => setFailure(null), [input]);
   useEffect(() => {
+    // Below a long form, the error would be out of view.
+    if (failure) dialog.current.querySelector("[role=alert]")?.scrollIntoView({ block: "nearest" });
+  }, [failure]);
+  useEffect(() => {
     if (!plan) return undefined;
     let current = true;
     const show = (outcome) => current && setPlanned({ key, ...outcome });
