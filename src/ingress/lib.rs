@@ -10,7 +10,7 @@
 //! - A request passes through [`serve`]. [`routing::target`] normalizes its host and [`routing::path`],
 //!   [`routing::table`] finds its site by [`routing::pattern`] or [`routing::matcher`], and [`routing::ambiguity`]
 //!   rejects it if a backend could read it as one for another site.
-//! - [`middleware::client`] determines who the visitor behind a proxy is.
+//! - [`middleware::client`] determines who the visitor behind a proxy is, from HTTP headers or a [`proxy_header`].
 //! - [`middleware::filter`] applies what the site demands, [`middleware::rewrite`] changes the path, and [`forward`]
 //!   gets the response of a replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and
 //!   [`middleware::compress`] compresses responses.
@@ -34,6 +34,7 @@ mod forward;
 mod listen;
 mod pages;
 mod pool;
+mod proxy_header;
 mod queue;
 mod serve;
 mod server;

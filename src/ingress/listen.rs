@@ -21,6 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::local_tasks::LocalExecutor;
 use crate::middleware::client::Client;
 use crate::middleware::filter::admit_address;
+use crate::proxy_header;
 use crate::routing::table::Site;
 use crate::serve::serve;
 use crate::tls::passthrough::ReplayStream;
@@ -97,11 +98,18 @@ pub(crate) async fn serve_connections(
 
 async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> {
     let Accepted { stream, from, is_secure } = accepted;
-    let stream = TcpStream::from_std(stream)?;
+    let mut stream = TcpStream::from_std(stream)?;
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&stream, true)?;
     sockopt::set_tcp_keepidle(&stream, KEEP_ALIVE_INTERVAL)?;
-    let client = Rc::new(Client::new(from, is_secure, Arc::clone(&worker.shared.hosts.borrow())));
+    let client = Client::new(from, is_secure, Arc::clone(&worker.shared.hosts.borrow()));
+    // From anybody else, a PROXY header is an invalid request or handshake.
+    let is_proxy = client.is_in(&worker.table().proxies);
+    let named = match is_proxy {
+        true => timeout(HEADER_TIMEOUT, proxy_header::read(&mut stream)).await??,
+        false => None,
+    };
+    let client = Rc::new(client.on_behalf_of(named.map(|(visitor, _)| visitor.ip())));
     if !is_secure {
         // gRPC clients without TLS start with HTTP/2's preface (RFC 9113, section 3.3).
         let mut start = [0; 4];
@@ -114,7 +122,7 @@ async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> 
     if !worker.table().has_passthrough {
         return serve_tls(worker, client, stream).await;
     }
-    let addresses = (stream.peer_addr()?, stream.local_addr()?);
+    let addresses = named.unwrap_or((stream.peer_addr()?, stream.local_addr()?));
     let (name, stream) =
         timeout(HANDSHAKE_TIMEOUT, ReplayStream::read_server_name(stream)).await??;
     match name.and_then(|name| worker.table().passthrough(&name)) {
@@ -193,8 +201,8 @@ where
     result.map_err(io::Error::other)
 }
 
-/// Connects a client with a container that terminates TLS. `addresses` are the addresses of the client and of this
-/// host.
+/// Connects a client with a container that terminates TLS. `addresses` are the visitor's address, and the one that
+/// it connected to.
 async fn serve_passthrough<T>(
     worker: &Worker,
     site: &Site,
@@ -206,6 +214,7 @@ where
     T: AsyncRead + AsyncWrite + Unpin,
 {
     if site.layers.iter().any(|layer| layer.filters.reads_requests())
+        || client.is_untrusted_proxy(&site.route.filters.trusted)
         || admit_address(site, client, &HeaderMap::new()).is_err()
     {
         return Err(io::Error::other("the site is closed"));

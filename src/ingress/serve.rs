@@ -123,6 +123,10 @@ fn route(
         }
         RouteMatch::NotFound => return Err(error_response(StatusCode::NOT_FOUND).into()),
     };
+    if client.is_untrusted_proxy(&site.route.filters.trusted) {
+        let text = "Access denied: this site does not trust the proxy that forwarded the request.";
+        return Err(plain(StatusCode::FORBIDDEN, text).into());
+    }
     if is_ambiguous(table, lookup, &site.route, is_divided) {
         return ambiguous();
     }

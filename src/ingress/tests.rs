@@ -2,6 +2,7 @@
 
 mod protection;
 mod proxies;
+mod proxy_header;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -75,6 +76,10 @@ impl TestIngress {
 
     /// The same over HTTPS.
     fn send_https(&self, text: &str) -> String {
+        self.send_https_on(TcpStream::connect(self.https).unwrap(), text)
+    }
+
+    fn send_https_on(&self, stream: TcpStream, text: &str) -> String {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.authority.clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -82,7 +87,6 @@ impl TestIngress {
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
         let client = rustls::ClientConnection::new(config, HOST.try_into().unwrap()).unwrap();
-        let stream = TcpStream::connect(self.https).unwrap();
         exchange(&mut rustls::StreamOwned::new(client, stream), text)
     }
 }

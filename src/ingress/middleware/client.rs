@@ -22,6 +22,8 @@ const UNKNOWN: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
+    /// The visitor in its PROXY header. All HTTP headers on such a connection are the visitor's own.
+    named: Option<IpAddr>,
     is_secure: bool,
     text: HeaderValue,
     /// The start of its element in `Forwarded` (RFC 7239).
@@ -35,7 +37,7 @@ pub(crate) struct Visitor {
     pub(crate) address: IpAddr,
     /// Whether the visitor uses HTTPS.
     pub(crate) is_secure: bool,
-    /// `X-Forwarded-For` for replicas. `None` unless the client is trusted.
+    /// `X-Forwarded-For` for replicas. `None` unless the client's HTTP headers are trusted.
     chain: Option<HeaderValue>,
 }
 
@@ -43,7 +45,21 @@ impl Client {
     pub(crate) fn new(address: IpAddr, is_secure: bool, hosts: Arc<[ClusterHost]>) -> Self {
         let address = address.to_canonical();
         let (text, forwarded) = (text(address), forwarded(address, is_secure));
-        Self { address, is_secure, text, forwarded, hosts }
+        Self { address, named: None, is_secure, text, forwarded, hosts }
+    }
+
+    /// Adds the visitor that its PROXY header names, if it has sent one.
+    pub(crate) fn on_behalf_of(self, visitor: Option<IpAddr>) -> Self {
+        Self { named: visitor.map(claimed), ..self }
+    }
+
+    /// Returns true if it has sent a PROXY header, but is none of these proxies. Serving it under its own address would
+    /// let its visitors count as the LAN.
+    pub(crate) fn is_untrusted_proxy<'n>(
+        &self,
+        trusted: impl IntoIterator<Item = &'n IpNet>,
+    ) -> bool {
+        self.named.is_some() && !self.has_address_in(trusted)
     }
 
     /// Returns true if the connection uses TLS.
@@ -51,9 +67,14 @@ impl Client {
         self.is_secure
     }
 
-    /// Returns true if it is one of these proxies. Other hosts see a container with the address of its host, so trusting
-    /// either trusts both. Restricted containers have neither address.
+    /// Returns true if its HTTP headers come from one of these proxies.
     pub(crate) fn is_in<'n>(&self, trusted: impl IntoIterator<Item = &'n IpNet>) -> bool {
+        self.named.is_none() && self.has_address_in(trusted)
+    }
+
+    /// Other hosts see a container with the address of its host, so trusting either trusts both. Restricted containers
+    /// have neither address.
+    fn has_address_in<'n>(&self, trusted: impl IntoIterator<Item = &'n IpNet>) -> bool {
         let mut host = None;
         trusted.into_iter().any(|net| {
             net.contains(&self.address)
@@ -81,8 +102,11 @@ impl Client {
         headers: &HeaderMap,
         trusted: impl IntoIterator<Item = &'n IpNet> + Copy,
     ) -> IpAddr {
-        if !self.is_in(trusted) {
+        if !self.has_address_in(trusted) {
             return self.address;
+        }
+        if let Some(visitor) = self.named {
+            return visitor;
         }
         // The visitor controls everything before the element that the first proxy has added.
         let hops = claims(headers).into_iter().find(|hops| !hops.is_empty()).unwrap_or_default();
@@ -96,10 +120,10 @@ impl Client {
         headers: &HeaderMap,
         trusted: impl IntoIterator<Item = &'n IpNet> + Copy,
     ) -> Visitor {
-        if !self.is_in(trusted) {
-            return Visitor { address: self.address, is_secure: self.is_secure, chain: None };
-        }
         let address = self.origin(headers, trusted);
+        if !self.is_in(trusted) {
+            return Visitor { address, is_secure: self.is_secure, chain: None };
+        }
         // Apps that walk the chain trust the pool, but not the addresses of hosts.
         let host = self.hosts.iter().find(|host| host.addresses.contains(&self.address));
         let own = text(host.map_or(self.address, |host| resolver_address(host.subnet).into()));
@@ -143,12 +167,18 @@ impl Client {
             proxied = forwarded(visitor.address, visitor.is_secure);
             &proxied
         } else {
-            headers.insert(X_FORWARDED_FOR, self.text.clone());
+            let (address, start) = if visitor.address == self.address {
+                (self.text.clone(), &self.forwarded)
+            } else {
+                proxied = forwarded(visitor.address, visitor.is_secure);
+                (text(visitor.address), &proxied)
+            };
+            headers.insert(X_FORWARDED_FOR, address.clone());
             headers.insert(X_FORWARDED_PROTO, proto);
             headers.insert(X_FORWARDED_PORT, port);
-            headers.insert(X_REAL_IP, self.text.clone());
+            headers.insert(X_REAL_IP, address);
             headers.remove(X_FORWARDED_HOST);
-            &self.forwarded
+            start
         };
         if let Some(host) = headers.get(HOST).cloned() {
             headers.entry(X_FORWARDED_HOST).or_insert(host);
@@ -201,11 +231,12 @@ fn parameter<'e>(element: &'e str, name: &str) -> Option<&'e str> {
 fn parse_address(text: &str) -> IpAddr {
     let plain = text.trim_matches(['[', ']']).parse().ok();
     let address = plain.or_else(|| Some(text.parse::<SocketAddr>().ok()?.ip()));
-    // Closed sites admit only the broadcast address.
-    address
-        .map(|it: IpAddr| it.to_canonical())
-        .filter(|it| *it != Ipv4Addr::BROADCAST)
-        .unwrap_or(UNKNOWN)
+    address.map_or(UNKNOWN, claimed)
+}
+
+/// Returns the address that a proxy's claim counts as. Closed sites admit only the broadcast address.
+fn claimed(address: IpAddr) -> IpAddr {
+    Some(address.to_canonical()).filter(|it| *it != Ipv4Addr::BROADCAST).unwrap_or(UNKNOWN)
 }
 
 /// Returns true for a trusted proxy further out, such as a CDN. Private networks and `0.0.0.0/0` also contain clients,

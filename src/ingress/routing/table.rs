@@ -29,6 +29,8 @@ pub(crate) struct Table {
     wildcard: HashMap<String, Vec<Rule>>,
     /// Whether containers terminate TLS for some names.
     pub(crate) has_passthrough: bool,
+    /// The proxies that at least one site trusts.
+    pub(crate) proxies: BTreeSet<IpNet>,
     /// Whether some routes have a rank.
     has_ranks: bool,
 }
@@ -132,6 +134,7 @@ impl Table {
         for route in sites.routes {
             let site = Arc::new(Site::new(route, &proxies, counters, &mut problems));
             table.has_passthrough |= site.route.tls == RouteTls::Passthrough;
+            table.proxies.extend(&site.route.filters.trusted);
             table.has_ranks |= site.route.rule.is_some();
             for host in &site.route.hosts {
                 let (map, key) = match host.strip_prefix('*') {

@@ -6,13 +6,13 @@ use super::protection::{guard, guarded, only, outcome};
 use super::*;
 use crate::control::ClusterHost;
 
-const LAN: &str =
+pub(super) const LAN: &str =
     "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 169.254.0.0/16 127.0.0.0/8 fc00::/7 fe80::/10 ::1/128";
-const PROXY: &str = "127.0.0.0/8";
+pub(super) const PROXY: &str = "127.0.0.0/8";
 const STRANGER: &str = "X-Forwarded-For: 203.0.113.9";
 const HTTPS: &str = "X-Forwarded-Proto: https";
 
-fn filters(allow: &str, trust: &str) -> Filters {
+pub(super) fn filters(allow: &str, trust: &str) -> Filters {
     let networks = |text: &str| text.split_whitespace().map(|net| net.parse().unwrap()).collect();
     Filters { clients: networks(allow), trusted: networks(trust), ..Filters::default() }
 }
