@@ -1,5 +1,7 @@
 //! Describes stored middlewares, checks changes to them, and explains why sites are closed.
 
+pub mod tunnels;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};

@@ -25,6 +25,7 @@ use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
+use muster_views::ingress::tunnels;
 use muster_views::standby_health::{Overdue, overdue, without_failover};
 use muster_views::{arrivals, egress, missing_data, protection, sync, whatif, witness};
 
@@ -52,6 +53,7 @@ impl Checks for Agent {
         }
         let open = |core: &Core| egress::findings(&core.view(), &shared_projects(core.state()));
         all.extend(cluster.core.on_snapshot(open).await?);
+        all.extend(cluster.core.on_snapshot(|core| tunnels::findings(&core.view())).await?);
         all.extend(cluster.core.query(|core| witness::findings(&core.view())).await?);
         all.extend(cluster.core.on_snapshot(|core| protection::move_findings(&core.view())).await?);
         all.extend(cluster.core.query(|core| arrivals::takeover_findings(&core.view())).await?);
