@@ -2,6 +2,7 @@
 
 mod add;
 pub(crate) mod binaries;
+mod exposure;
 pub(crate) mod facts;
 pub(crate) mod provision;
 mod release;

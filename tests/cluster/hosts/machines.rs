@@ -90,6 +90,19 @@ impl Machines {
 }
 
 #[test]
+fn machine_with_a_public_address_gets_a_warning() {
+    let machines = Machines::boot(1);
+    let plan = || {
+        let shown = machines.run("MUSTER host add --identity id --dry-run H1");
+        assert_eq!(shown.code, 0, "{}", shown.stderr);
+        shown.stderr
+    };
+    assert!(!plan().contains("public address"));
+    machines.cluster.exec("h1", &["ip", "address", "add", "203.0.113.7/32", "dev", "lo"]).success();
+    assert!(plan().contains("has the public address 203.0.113.7"));
+}
+
+#[test]
 fn bare_machines_become_a_cluster_with_one_command() {
     let machines = Machines::boot(3);
     let cluster = &machines.cluster;

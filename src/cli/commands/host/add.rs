@@ -10,6 +10,7 @@ use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 
 use super::binaries::{Binaries, Binary, BinaryArgs};
+use super::exposure;
 use super::facts::{BINARY_PATH, MachineFacts};
 use super::provision::{self, HostOptions};
 use super::ssh::{ControlSockets, Machine, shell_quote};
@@ -163,7 +164,10 @@ async fn add(
     let install_docker = args.install_docker;
     let wanted = SetupOptions { install_docker, inspected_at, members: Some(&members) };
     let candidates = candidates(wanted, machines, surveys, founder, binaries, context).await?;
-    candidates.iter().for_each(|candidate| show_steps(candidate, context));
+    for candidate in &candidates {
+        show_steps(candidate, context);
+        warn_if_public(candidate, context).await;
+    }
     let added = candidates.iter().map(|candidate| AddedHost {
         machine: candidate.machine.target.clone(),
         steps: candidate.steps.iter().map(Step::describe).collect(),
@@ -271,6 +275,16 @@ fn show_steps(candidate: &Candidate<'_>, context: &Context) {
     }
     let lines = steps.iter().map(|step| format!("\n  {}", step.describe()));
     context.printer.say_lines(&format!("{description}{}", lines.collect::<String>()));
+}
+
+async fn warn_if_public(candidate: &Candidate<'_>, context: &Context) {
+    let Candidate { machine, facts, steps, .. } = candidate;
+    if !steps.is_empty()
+        && let Some(text) =
+            exposure::warning(&machine.target, machine.address().await, &facts.addresses)
+    {
+        context.printer.warn(&text);
+    }
 }
 
 /// Creates the cluster, unless it exists, and a context for it.
