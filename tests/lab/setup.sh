@@ -14,7 +14,7 @@ NEEDS=(
   mkfs.ext4:e2fsprogs losetup:mount debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
   miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd faketime:faketime
-  lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils bzip2:bzip2 rpmbuild:rpm
+  lego:lego knotd:knot dnsmasq:dnsmasq-base dig:bind9-dnsutils bzip2:bzip2 rpmbuild:rpm haproxy:haproxy
 )
 readonly POLICY=/usr/sbin/policy-rc.d
 REPOSITORY=$(realpath "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../..")
