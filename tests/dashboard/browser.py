@@ -26,7 +26,10 @@ class BrowserTest(unittest.TestCase):
     """Fails a test whose pages throw, break their content security policy or contact another site."""
 
     program: ClassVar[str | None] = shutil.which("chromium")
+    flags: ClassVar[list[str]] = FLAGS
     browser: ClassVar[Browser]
+    # Hosts and ports that a test may also visit. Errors on their pages are not ours.
+    other_sites: ClassVar[list[str]] = []
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -34,7 +37,7 @@ class BrowserTest(unittest.TestCase):
             raise RuntimeError("`chromium` is not in the path; install it from your distribution's packages")
         playwright = sync_playwright().start()
         cls.addClassCleanup(playwright.stop)
-        cls.browser = playwright.chromium.launch(executable_path=cls.program, args=FLAGS)
+        cls.browser = playwright.chromium.launch(executable_path=cls.program, args=cls.flags)
         cls.addClassCleanup(cls.browser.close)
         expect.set_options(timeout=TIMEOUT_MS)
 
@@ -46,17 +49,21 @@ class BrowserTest(unittest.TestCase):
         page = context.new_page()
         problems: list[str] = []
 
+        def report(problem: str) -> None:
+            if urlsplit(page.url).netloc not in self.other_sites:
+                problems.append(problem)
+
         def check_message(message: ConsoleMessage) -> None:
             # Tests provoke failing requests.
             if message.type == "error" and not message.text.startswith("Failed to load resource"):
-                problems.append(message.text)
+                report(message.text)
 
         def check_request(target: str) -> None:
-            if urlsplit(target).netloc != urlsplit(url).netloc:
+            if urlsplit(target).netloc not in [urlsplit(url).netloc, *self.other_sites]:
                 problems.append(f"request to {target}")
 
         page.on("console", check_message)
-        page.on("pageerror", lambda error: problems.append(str(error)))
+        page.on("pageerror", lambda error: report(str(error)))
         page.on("request", lambda request: check_request(request.url))
         self.addCleanup(lambda: self.assertEqual(problems, []))
         self.addCleanup(context.close)
@@ -83,6 +90,11 @@ class BrowserTest(unittest.TestCase):
             if folder := os.environ.get("MUSTER_SCREENSHOTS"):
                 page.screenshot(path=Path(folder) / f"{name.replace('/', '-')}-{width}-{theme}.png")
         self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), width, f"{name} is too wide")
+
+    def check_widths(self, page: Page, name: str) -> None:
+        for width, height in [PHONE, DESKTOP]:
+            page.set_viewport_size({"width": width, "height": height})
+            self.assert_accessible(page, name)
 
     def assert_no_markup(self, page: Page) -> None:
         expect(page.get_by_text(MARKUP).first).to_be_visible()

@@ -32,11 +32,17 @@ def new_link(name: str, role: str) -> str:
     return muster("dashboard", "link", name, "--role", role)
 
 
+def curl(*arguments: str) -> str:
+    return lab("exec", "outside", "curl", "--fail", "--no-progress-meter", "--insecure", "--noproxy", "*", *arguments)
+
+
+def await_url(*arguments: str) -> None:
+    curl("--retry", str(TIMEOUT_MS // 1000), "--retry-delay", "1", "--retry-all-errors", *arguments)
+
+
 def await_dashboard() -> None:
     """Waits until h1 serves the page."""
-    url = f"https://{lab('addr', 'h1')}:{PORT}/"
-    retry = ["--retry", str(TIMEOUT_MS // 1000), "--retry-delay", "1", "--retry-all-errors"]
-    lab("exec", "outside", "curl", "--fail", "--silent", "--insecure", "--noproxy", "*", *retry, url)
+    await_url(f"https://{lab('addr', 'h1')}:{PORT}/")
 
 
 def await_line(file: Path, start: str) -> str:
@@ -45,6 +51,15 @@ def await_line(file: Path, start: str) -> str:
         assert time.monotonic() < deadline, f"no line starts with `{start}`: {file.read_text()}"
         time.sleep(0.1)
     return found[0]
+
+
+def choose_files(page: Page, other_sites: list[str]) -> None:
+    """Loads scripts and styles from disk if `MUSTER_PAGE_FROM_DISK` is set."""
+    if os.environ.get("MUSTER_PAGE_FROM_DISK"):
+        page.route(
+            lambda url: urlsplit(url).path.startswith("/assets/") and urlsplit(url).netloc not in other_sites,
+            lambda route: route.fulfill(path=PAGE / urlsplit(route.request.url).path[8:]),
+        )
 
 
 class LabTest(BrowserTest):
@@ -66,8 +81,7 @@ class LabTest(BrowserTest):
         muster("up", "--yes", "--detach", "-p", app, folder=cls.folder)
 
     def prepare(self, page: Page) -> None:
-        if os.environ.get("MUSTER_PAGE_FROM_DISK"):
-            page.route("**/assets/**", lambda route: route.fulfill(path=PAGE / urlsplit(route.request.url).path[8:]))
+        choose_files(page, self.other_sites)
 
     def sign_in(self, name: str, role: str) -> Page:
         page = self.open(new_link(name, role))

@@ -33,6 +33,44 @@ fn hosts_are_watched_and_drained_in_a_browser() {
 }
 
 #[test]
+fn people_sign_in_with_gitea() {
+    fetch_providers();
+    on_cluster("tests.dashboard.test_sign_in.WithGitea", &[]);
+}
+
+#[test]
+fn people_sign_in_with_oidc_provider_unless_its_tokens_are_wrong() {
+    fetch_providers();
+    on_cluster("tests.dashboard.test_sign_in.WithNode", &[]);
+}
+
+#[test]
+fn new_cluster_gets_a_protected_gitea_and_a_second_person_in_a_browser() {
+    fetch_providers();
+    on_cluster("tests.dashboard.test_journey", &[RESTIC]);
+}
+
+#[test]
+fn people_and_their_roles_are_managed_in_a_browser() {
+    on_cluster("tests.dashboard.test_people", &["busybox:1"]);
+}
+
+#[test]
+fn sites_are_added_in_a_browser() {
+    on_cluster("tests.dashboard.test_sites", &["busybox:1"]);
+}
+
+#[test]
+fn cluster_is_protected_in_a_browser_whose_figures_follow_a_failover() {
+    on_cluster("tests.dashboard.test_setup", &["busybox:1", RESTIC]);
+}
+
+#[test]
+fn earlier_logs_are_shown_and_downloaded_in_a_browser() {
+    on_cluster("tests.dashboard.test_logs", &["busybox:1"]);
+}
+
+#[test]
 fn page_shows_every_view_and_state_of_a_fake_agent() {
     unittest(&["tests.dashboard.test_page", "tests.dashboard.test_files"], &[]);
 }
@@ -40,6 +78,17 @@ fn page_shows_every_view_and_state_of_a_fake_agent() {
 #[test]
 fn page_shows_failed_backups_and_downloads_of_a_fake_agent() {
     unittest(&["tests.dashboard.test_backups"], &[]);
+}
+
+/// Downloads need the developer's proxy and certificates, which `unittest` leaves out.
+fn fetch_providers() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let status = Command::new(root.join(PYTHON))
+        .args(["-B", "-m", "tests.dashboard.providers"])
+        .current_dir(root)
+        .status()
+        .expect("`make setup` has run");
+    assert!(status.success(), "cannot fetch the providers; they need micromamba and npm");
 }
 
 fn on_cluster(module: &str, images: &[&str]) {
