@@ -15,7 +15,6 @@ PICTURES = ["recording", "dashboard"]
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.pictures", description=__doc__)
     parser.add_argument("--only", choices=PICTURES)
-    parser.add_argument("--minutes", type=float, default=15, help="time that the dashboard's graphs get to fill")
     parser.add_argument("--folder", type=Path, default=REPOSITORY / "docs/pictures")
     options = parser.parse_args()
     os.environ.setdefault("MUSTER_LAB_NAME", "pictures")
@@ -26,7 +25,7 @@ def main() -> None:
             (options.folder / "demo.svg").write_text(recording.record())
     if options.only != "recording":
         with cluster(dashboard.IMAGES):
-            (options.folder / "dashboard.png").write_bytes(dashboard.photograph(options.minutes))
+            (options.folder / "dashboard.png").write_bytes(dashboard.photograph())
 
 
 main()

@@ -1,31 +1,31 @@
 """Photographs the dashboard of a cluster that runs three examples, on a desktop and on a phone."""
 
 import base64
-import math
-import time
+import tempfile
+from pathlib import Path
 
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from ..dashboard.browser import FLAGS, TIMEOUT_MS, heading, visit
-from ..dashboard.lab import PORT, LabTest, await_dashboard, lab, muster, new_link
-from .cluster import EXAMPLES
+from ..dashboard.browser import FLAGS, TIMEOUT_MS, card, heading, visit
+from ..dashboard.lab import PORT, LabTest, await_dashboard, choose_files, lab, muster, new_link
+from .cluster import EXAMPLES, HOSTS
 
-IMAGES = ["postgres:15", "python:3.11-slim", "redis:7"]
+IMAGES = ["postgres:15", "python:3.11-slim", "redis:7", "restic/restic:0.18.1"]
 APPS = ["web-redis", "web-addresses", "guestbook-postgres"]
-DESKTOP_WIDTH, PHONE_WIDTH, GAP, HEIGHT = 1200, 375, 12, 740
+DESKTOP_WIDTH, PHONE_WIDTH, GAP, HEIGHT = 1200, 375, 12, 780
 
 
-def photograph(minutes: float) -> bytes:
+def photograph() -> bytes:
     for app in APPS:
         muster("up", "--yes", folder=EXAMPLES / app)
     muster("dashboard", "enable", "--port", str(PORT))
     await_dashboard()
-    send_requests(60 * minutes)
-    with sync_playwright() as playwright:
+    with tempfile.TemporaryDirectory() as folder, sync_playwright() as playwright:
+        protect(Path(folder))
         expect.set_options(timeout=TIMEOUT_MS)
         browser = playwright.chromium.launch(executable_path=LabTest.program, args=FLAGS)
         desktop = sign_in(browser, DESKTOP_WIDTH)
-        desktop.get_by_label("Period").select_option(label="Last 15 minutes")
+        expect(card(desktop, "Protection").get_by_text("on", exact=True)).to_have_count(4)
         phone = sign_in(browser, PHONE_WIDTH)
         phone.emulate_media(color_scheme="dark")
         visit(phone, f"apps/{APPS[0]}")
@@ -33,19 +33,22 @@ def photograph(minutes: float) -> bytes:
         return side_by_side(browser, [desktop, phone])
 
 
-def send_requests(seconds: float) -> None:
-    """Sends a varying number of requests to a site and to a published port, so that the graphs have data."""
-    address, began = lab("addr", "h2"), time.monotonic()
-    curl = ["exec", "outside", "curl", "--silent", "--fail", "--insecure", "--noproxy", "*"]
-    while (elapsed := time.monotonic() - began) < seconds:
-        n = round(20 + 12 * math.sin(elapsed / 70))
-        lab(*curl, "--resolve", f"hello.localhost:443:{address}", f"https://hello.localhost/?[1-{n}]")
-        lab(*curl, *[f"http://{address}:8080/"] * (n // 4))
-        time.sleep(3)
+def protect(folder: Path) -> None:
+    """Sets up everything that the overview would report as missing."""
+    (folder / "nas").mkdir()
+    for host in HOSTS:
+        lab("exec", host, "mount", "--bind", "--mkdir", str(folder / "nas"), "/srv/nas")
+    (folder / "password").write_text("only for the picture")
+    muster("backup", "set", "/srv/nas", "--password-file", "password", folder=folder)
+    muster("backup", "run")
+    muster("volume", "protect", "--every", "5m", "--failover", "auto", "--yes")
+    muster("notify", "add", "pager", "--command", "/bin/true")
+    muster("network", "address", "add", f"{lab('addr', 'h1').rpartition('.')[0]}.200")
 
 
 def sign_in(browser: Browser, width: int) -> Page:
     page = browser.new_page(viewport={"width": width, "height": HEIGHT}, ignore_https_errors=True)
+    choose_files(page, [])
     page.goto(new_link("admin", "operator"))
     expect(heading(page, "Overview")).to_be_visible()
     return page
