@@ -166,3 +166,38 @@ fn promotion_promises_every_commit_only_in_sync() {
         assert_eq!(plan.ends_with(promise), state == DatabaseState::InSync, "{plan}");
     }
 }
+
+#[test]
+fn only_the_first_up_with_data_says_what_is_unprotected() {
+    let off = || vec![ProtectionPlan { changed: true, ..ProtectionPlan::default() }];
+    let cluster = Cluster::new(FILE);
+    cluster.agent.state().protection_plans = off();
+    let line = "note: `shop` has data, but no backup (`muster backup set`), no standby copy \
+                (`muster volume protect`), no alert channel (`muster notify add`)\n";
+    let first = cluster.succeeds("up");
+    assert!(first.stderr.ends_with(line), "{first:?}");
+    assert!(cluster.agent.state().protected.iter().all(|request| request.change.dry_run));
+    assert!(!cluster.succeeds("up --force-recreate").stderr.contains("has data"));
+
+    let own_rules = FILE.replace("data: {}", "data: {x-standby: {every: 1m}}");
+    let read_only = FILE.replace(":/data", ":/data:ro");
+    for (file, line, absent) in [
+        (FILE, "up --json", "has data"),
+        (FILE, "up --quiet", "has data"),
+        (FILE, "create", "has data"),
+        (read_only.as_str(), "up", "has data"),
+        (own_rules.as_str(), "up", "no standby copy"),
+    ] {
+        let cluster = Cluster::new(file);
+        cluster.agent.state().protection_plans = off();
+        let ended = cluster.succeeds(line);
+        assert!(!ended.stderr.contains(absent), "{line}: {ended:?}");
+    }
+}
+
+#[test]
+fn first_up_succeeds_although_a_setting_cannot_be_read() {
+    // Without a plan, the fake agent fails the request for standby copies.
+    let said = Cluster::new(FILE).succeeds("up").stderr;
+    assert!(said.contains("no backup") && !said.contains("standby"), "{said}");
+}

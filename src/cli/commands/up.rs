@@ -14,7 +14,7 @@ use crate::deploy::failures::earlier_failures;
 use crate::deploy::follow::Until;
 use crate::deploy::foreground::{OutputArgs, Session};
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
-use crate::deploy::{autostart, exits, folders, rehearsal, single_host, snapshot};
+use crate::deploy::{autostart, exits, folders, rehearsal, single_host, snapshot, unprotected};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::slow::explained;
 use muster_api::client::Client;
@@ -298,6 +298,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     let wait = Wait::from_flags(detach, args.timeout.duration);
     let wait = if args.wait { wait } else { wait.for_dialect(context.dialect) };
     let app = request.revision.app.clone();
+    let first = (before.is_none() && !args.no_start).then(|| request.revision.clone());
     // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
     let applied = match wait {
@@ -317,6 +318,9 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         context.printer.warn(warning);
     }
     single_host::report_remote(applied.app.as_ref(), &client, context).await?;
+    if let Some(revision) = &first {
+        unprotected::report(revision, &client, context).await;
+    }
     Ok(Outcome::Done)
 }
 

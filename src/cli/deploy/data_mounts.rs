@@ -115,7 +115,7 @@ impl<'a> DataMounts<'a> {
 }
 
 /// Returns false for system paths and single files.
-fn may_hold_data(name: &str) -> bool {
+pub(super) fn may_hold_data(name: &str) -> bool {
     !is_path_name(name) || !is_host_path(name) && !is_file(name)
 }
 

@@ -26,4 +26,5 @@ pub(crate) mod snapshot;
 pub(crate) mod start_tracker;
 pub(crate) mod stored;
 pub(crate) mod submit;
+pub(crate) mod unprotected;
 pub(crate) mod volume_users;
