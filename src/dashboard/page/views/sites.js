@@ -41,7 +41,7 @@ export function Sites() {
         <${Notice} tone="warn" text="Host \`${host}\` does not serve all sites" hint=${texts.join("; ")} />`)}
       <${Card} title="Web addresses">
         <${Table} label="Web addresses" columns=${SITE_COLUMNS} rows=${worstFirst(sites.map(withState), (site) => site.state.tone)}
-          empty="No sites yet. Add \`x-ingress: example.org\` to a service." />
+          empty="No sites yet. Open an app and choose “Add a site”, or add \`x-ingress: example.org\` to a service." />
       <//>
       ${certificates.length > 0 && html`<${Card} title="Uploaded certificates">
         <${Table} label="Uploaded certificates" columns=${CERTIFICATE_COLUMNS} rows=${certificates} />
