@@ -2,7 +2,7 @@
 
 #![cfg_attr(not(target_os = "linux"), allow(unused_imports, reason = "only agents serve TLS"))]
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use rustls::crypto::ring;
-use rustls::sign::SingleCertAndKey;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
@@ -45,7 +46,7 @@ const ALPN_H2: &[u8] = b"h2";
 /// Maximum number of concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 100;
 
-/// The certificate of a server.
+/// The certificates of a server.
 #[derive(Debug, Clone)]
 pub struct Tls(Arc<ServerConfig>);
 
@@ -57,13 +58,47 @@ impl Tls {
     ///
     /// The reason why they cannot be used.
     pub fn new(pair: &KeyPair) -> Result<Self, String> {
-        let key = certificate::with_key(certificate::chain(&pair.chain)?, &pair.key)?;
+        Self::with_names(pair, &BTreeMap::new())
+    }
+
+    /// Like [`Self::new`], with other certificates for clients that ask for these host names.
+    ///
+    /// # Errors
+    ///
+    /// The reason why `default` cannot be used. It replaces any other that cannot.
+    pub fn with_names(
+        default: &KeyPair,
+        named: &BTreeMap<String, KeyPair>,
+    ) -> Result<Self, String> {
+        let parse =
+            |pair: &KeyPair| certificate::with_key(certificate::chain(&pair.chain)?, &pair.key);
+        let usable = named.iter().filter_map(|(name, pair)| {
+            let warn = |reason: &String| tracing::warn!(name, reason, "cannot use a certificate");
+            Some((name.clone(), parse(pair).inspect_err(warn).ok()?))
+        });
+        let certificates = Certificates { default: parse(default)?, named: usable.collect() };
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?.with_no_client_auth();
-        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        let mut config = builder.with_cert_resolver(Arc::new(certificates));
         config.alpn_protocols = vec![ALPN_H2.to_vec(), b"http/1.1".to_vec()];
         Ok(Self(Arc::new(config)))
+    }
+}
+
+/// Chooses a certificate by the name in the handshake.
+#[cfg(target_os = "linux")]
+#[derive(Debug)]
+struct Certificates {
+    default: Arc<CertifiedKey>,
+    named: BTreeMap<String, Arc<CertifiedKey>>,
+}
+
+#[cfg(target_os = "linux")]
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let named = hello.server_name().and_then(|name| self.named.get(name));
+        Some(Arc::clone(named.unwrap_or(&self.default)))
     }
 }
 

@@ -33,7 +33,8 @@ pub fn check_client(own: &Version, agents: &[Version]) -> Finding {
 
 /// Reports certificates that cannot be obtained or are about to expire. Empty if there are no certificates.
 pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
-    let problems = all.sites.iter().filter_map(|site| Some((&site.host, site.problem.as_ref()?)));
+    let names = all.sites.iter().chain(&all.dashboard);
+    let problems = names.filter_map(|site| Some((&site.host, site.problem.as_ref()?)));
     let problem = |(host, problem)| {
         let remedy =
             "run `muster ingress ls` for details; `muster ingress set` retries failed orders";

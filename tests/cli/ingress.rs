@@ -235,7 +235,7 @@ fn name_outside_the_constraints_is_trusted_after_a_rotation() {
         submit_sites(&host, &["later.example.org", "nas.lan", SITE, "shop"]);
         wait_for_signed(&host, &[false, true, true, false]);
         let warnings = host.run("ingress ls").stderr;
-        assert_eq!(warnings.matches("is not valid for this name").count(), 2, "{warnings}");
+        assert_eq!(warnings.matches("is not valid for this name").count(), 3, "{warnings}");
 
         host.refuses("ingress ca rotate --name https://a.org", "is not a domain");
         assert_eq!(host.run("ingress ca").stdout, old.stdout);

@@ -7,6 +7,7 @@ mod support;
 
 mod access {
     mod dashboard;
+    mod dashboard_name;
     mod egress;
     mod projects;
     mod proxies;
@@ -92,8 +93,9 @@ mod network {
     mod ports;
     mod proxies;
     mod reachability;
-    mod sites;
+    pub(crate) mod sites;
     mod subnets;
+    mod tunnels;
     mod wan;
 }
 

@@ -8,7 +8,7 @@ mod forward;
 mod handover;
 mod images;
 mod port_availability;
-mod ports;
+pub(crate) mod ports;
 mod proxies;
 pub(crate) mod rehearsal;
 mod replicate;

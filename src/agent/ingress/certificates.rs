@@ -4,12 +4,14 @@
 //! `task` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
 //! (`custom`), from the cluster's CA (`local`), or from an ACME CA: `orders` carries out one order, `challenges`
 //! answers the CA's challenges on all hosts, and `account` stores the account. `stored` reads what all hosts share, and
-//! `cache` has what this one keeps in memory. The protocol and the signing are in [`muster_certificates`].
+//! `cache` has what this one keeps in memory. `dashboard` adds the names of the dashboard. The protocol and the signing
+//! are in [`muster_certificates`].
 
 mod account;
 pub(crate) mod cache;
 mod challenges;
 mod custom;
+pub(crate) mod dashboard;
 mod lego;
 pub(crate) mod local;
 mod orders;

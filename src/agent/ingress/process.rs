@@ -69,7 +69,9 @@ impl Process {
         let Some(sites) = &wanted.sites else { return Ok(Vec::new()) };
         let blocked =
             wanted.occupied_port.map(|port| format!("port {port} is published by a container"));
-        if sites.routes.is_empty() || blocked.is_some() {
+        // The dashboard's names need answers to challenges even without a site.
+        let is_idle = sites.routes.is_empty() && wanted.challenges.is_empty();
+        if is_idle || blocked.is_some() {
             self.stop();
             return Ok(blocked.into_iter().collect());
         }

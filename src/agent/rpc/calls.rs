@@ -1,7 +1,7 @@
 //! All requests between hosts, each with its response. To add one, declare it here and handle it in `server.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use serde::de::Error;
@@ -103,6 +103,8 @@ peer_calls! {
     INFO "recover_volume" RecoverVolume { name: String, from: HostId } => "promoted" ();
     /// Starts serving an ACME challenge, or stops if it `is_over`. Responds once the ingress has applied this.
     INFO "challenge" Challenge { challenge: muster_model::Challenge, is_over: bool } => "challenged" ();
+    /// Exchanges the code of a link for a session, for a browser at the requesting host. Sent to the link's host.
+    INFO "use_link" UseLink { code: String, browser: SocketAddr } => "signed_in" muster_api::SignedIn;
     /// Sends a test message for alerts.
     INFO "test_channel" TestChannel(Box<Receiver>) => "sent" ();
     /// Returns why the host cannot deliver alerts or logs.

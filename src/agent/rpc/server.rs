@@ -125,6 +125,7 @@ impl Agent {
                 let set = cluster.certificates.set_challenge(&cluster.ingress, challenge, is_over);
                 reply(set.await.map_err(ApiError::cluster))
             }
+            Request::UseLink(call, reply) => reply(self.use_link(&call).await),
             Request::TestChannel(call, reply) => reply(send_test_local(cluster, &call.0).await),
             Request::Failures(_, reply) => reply(Ok(cluster.failures.all())),
             Request::GitChecks(_, reply) => reply(Ok(self.git.checks())),

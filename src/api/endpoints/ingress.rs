@@ -139,6 +139,9 @@ pub struct WebAddressesView {
     /// Why hosts do not serve sites completely, by the name of the host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<String, Vec<String>>,
+    /// The host names of the dashboard, which hosts serve on its own port. Their app is `muster`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dashboard: Vec<SiteView>,
 }
 
 /// An account with a CA, without keys.
@@ -350,7 +353,7 @@ async fn web_addresses(cx: RequestContext) -> Response {
             return all;
         }
         let sites = all.sites.into_iter().filter(|site| cx.permissions.sees(&site.app)).collect();
-        WebAddressesView { sites, acme: None, certificates: Vec::new(), problems: <_>::default() }
+        WebAddressesView { sites, ..WebAddressesView::default() }
     }))
 }
 

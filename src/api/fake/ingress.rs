@@ -58,6 +58,7 @@ impl WebAddresses for FakeBackend {
             acme: state.acme.as_ref().map(view),
             sites: vec![site("example.org", has_account), failed],
             certificates: state.certificates.clone(),
+            dashboard: Vec::new(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! `muster ingress`.
 
 pub(crate) mod ca;
-mod ls;
+pub(crate) mod ls;
 mod middleware;
 mod serve;
 mod set;

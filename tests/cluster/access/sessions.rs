@@ -57,7 +57,6 @@ fn session_works_on_every_host_until_revoked() {
     browser.wait_for_status("h2", "authorization: none", 401);
 
     let link = muster("dashboard link ben --role viewer").success();
-    assert_eq!(browser.use_link("h2", &link).0, 403, "only its own host accepts a link");
     let ben = browser.sign_in(&link);
     assert_eq!(browser.use_link("h1", &link).0, 403, "a link works once");
     browser.wait_for_status("h2", &ben, 200);

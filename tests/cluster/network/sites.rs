@@ -196,7 +196,7 @@ const CA_PORT: u16 = 14_000;
 const ROOT_CERT_PORT: u16 = 15_000;
 
 /// Starts a CA outside the cluster, which resolves every name to `site`.
-fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
+pub(crate) fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
     let dns = [
         "pebble-challtestsrv",
         "-defaultIPv6",

@@ -1,23 +1,28 @@
-//! Creates links that sign in a browser.
+//! Creates links that sign in a browser, and passes their codes on to the one host that accepts them.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use super::stored::{self, Session, Settings};
+use tokio::time::{Instant, sleep};
+
+use super::sessions::StoredSessions;
+use super::stored::{self, SESSIONS_PER_USER_MAX, Session, Settings};
 use crate::access::operators;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use muster_api::{ApiError, Link, LinkRequest, Principal, forbidden};
-use muster_dashboard::secret;
+use crate::ingress::certificates::dashboard::older_hosts;
+use crate::rpc::calls::UseLink;
+use muster_api::{ApiError, Link, LinkRequest, Principal, SignedIn, forbidden};
+use muster_dashboard::{Sessions, secret};
 use muster_logic::core::Core;
 use muster_model::{HostId, Role, WallSeconds};
 use muster_views::hosts;
 
-/// Maximum number of links and sessions that one host creates.
-const SLOTS_MAX: usize = 200;
-/// Maximum number of links and sessions of one person.
-const SESSIONS_PER_USER_MAX: usize = 20;
 /// Maximum lifetime of a link or session in days.
 const DAYS_MAX: u64 = 90;
+/// Timeout for the host of a link to store the session on two hosts, and then for the session to arrive here.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates a link, and stores it durably on min(2, live) hosts.
 pub(super) async fn create(
@@ -44,6 +49,36 @@ pub(super) async fn create(
     Ok(Link { url, name: session.name, role: session.role })
 }
 
+/// Signs in a browser through `host`, the only one that accepts its code.
+pub(super) async fn forward(
+    agent: &Agent,
+    cluster: &Cluster,
+    host: &HostId,
+    request: UseLink,
+) -> Result<SignedIn, ApiError> {
+    let signed_in =
+        agent.call(cluster, host, &request, SIGN_IN_TIMEOUT).await.map_err(|error| {
+            ApiError::from(error).hint("ask for a new link from `muster dashboard link`")
+        })?;
+    // The browser's next request comes to this host.
+    let deadline = Instant::now() + SIGN_IN_TIMEOUT;
+    loop {
+        let (token, now) = (signed_in.token.clone(), cluster.core.now().wall);
+        let is_known = move |core: &Core| Session::find(core.state(), &token, now).is_some();
+        if cluster.core.query(is_known).await? || Instant::now() >= deadline {
+            return Ok(signed_in);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Agent {
+    /// Accepts a code that another host has passed on.
+    pub(crate) async fn use_link(&self, request: &UseLink) -> Result<SignedIn, ApiError> {
+        StoredSessions::new(self).sign_in(&request.code, request.browser).await
+    }
+}
+
 /// Returns a free slot, its content, and the URL.
 fn draft(
     core: &Core,
@@ -65,16 +100,16 @@ fn draft(
         ))
         .hint(format!("end them with `muster dashboard revoke {name}`")));
     }
-    let mut slots = (0..SLOTS_MAX).map(|n| stored::slot(core.me(), n));
-    let slot = slots.find(|slot| !all.contains_key(slot)).ok_or_else(|| {
-        ApiError::user(format!("this host has created {SLOTS_MAX} sessions and links"))
-            .hint("end some with `muster dashboard revoke NAME`")
-    })?;
+    let slot = stored::free_slot(core.me(), &all)?;
     let view = core.view();
     let (id, found) = hosts::find(&view, host.as_deref().unwrap_or(core.me().as_str()))?;
     let code = stored::new_secret(&slot);
-    let url =
-        format!("https://{}/#code={code}", SocketAddr::new(found.facts.address.ip(), served.port));
+    let address = SocketAddr::new(found.facts.address.ip(), served.port).to_string();
+    // The name may lead to any host, and an older one would refuse the code.
+    let site =
+        served.names.first().filter(|_| host.is_none() && older_hosts(core.state()).is_empty());
+    let authority = site.map_or(address, |site| format!("{site}:{}", served.port));
+    let url = format!("https://{authority}/#code={code}");
     let session = Session {
         name,
         role,
@@ -86,6 +121,7 @@ fn draft(
         from: None,
         expires: WallSeconds(now.0 + ttl_seconds),
         session_seconds,
+        account: None,
     };
     Ok((slot, session, url))
 }

@@ -1,5 +1,6 @@
 //! Runs the dashboard's server while it is enabled, and renews its certificate.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +9,15 @@ use tokio::sync::watch;
 
 use super::sessions::StoredSessions;
 use super::stored::Settings;
+use crate::apps::submit::ports::publisher;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::ingress;
-use crate::ingress::certificates::local;
+use crate::ingress::certificates::{dashboard, local};
 use muster_api::ApiError;
 use muster_dashboard::server::{self, Tls};
 use muster_logic::core::Core;
-use muster_model::LocalAuthority;
+use muster_model::{KeyPair, LocalAuthority};
 use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks of the settings.
@@ -52,6 +54,15 @@ pub(crate) async fn await_port(port: u16) -> Result<(), ApiError> {
     listen(port).map(drop)
 }
 
+/// Refuses a port that an app publishes, even if it is free on this host. The app would share the dashboard's origin.
+pub(super) async fn check_unpublished(cluster: &Cluster, port: u16) -> Result<(), ApiError> {
+    match cluster.core.query(move |core| publisher(core, port)).await? {
+        Some(app) => Err(ApiError::user(format!("port {port}/tcp is published by app `{app}`"))
+            .hint("choose another port with `--port`")),
+        None => Ok(()),
+    }
+}
+
 /// Opens a port on all addresses.
 pub(crate) fn listen(port: u16) -> Result<TcpListener, ApiError> {
     let open = || {
@@ -70,6 +81,8 @@ pub(crate) fn listen(port: u16) -> Result<TcpListener, ApiError> {
 struct Subject {
     names: Vec<String>,
     authority: Option<LocalAuthority>,
+    /// Certificates of other CAs, by host name.
+    named: BTreeMap<String, KeyPair>,
     day: u64,
 }
 
@@ -95,10 +108,12 @@ async fn reconcile(
     let Some((settings, address)) = wanted else { return Ok(()) };
     let names = [vec![address.to_string(), cluster.settings.name.clone()], settings.names].concat();
     let authority = cluster.core.query(|core| local::current(core.state())).await?;
-    let subject = Subject { names, authority, day: cluster.core.now().wall.0 / RENEWAL_SECONDS };
+    let named = dashboard::certificates(cluster).await?;
+    let day = cluster.core.now().wall.0 / RENEWAL_SECONDS;
+    let subject = Subject { names, authority, named, day };
     let certify = || {
         let pair = local::sign(cluster, subject.authority.as_ref(), &subject.names)?;
-        Tls::new(&pair).map_err(ApiError::cluster)
+        Tls::with_names(&pair, &subject.named).map_err(ApiError::cluster)
     };
     match server {
         Some(server) if server.subject == subject => {}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::fan_out::query_all;
-use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
+use super::ports::{dashboard_conflict, port_conflicts, ports_of, unknown_address, without_sctp};
 use crate::cluster::Cluster;
 use crate::errors::refusal;
 use crate::handle::Agent;
@@ -35,10 +35,11 @@ impl Agent {
         let found = cluster.core.on_snapshot(move |core| {
             let unsupported = without_sctp(&core.view(), &requested);
             let conflicts = port_conflicts(core, &app, &requested);
-            (unsupported, conflicts, ports_of(core, &app), live_members(core))
+            let dashboard = dashboard_conflict(core, &app, &requested);
+            (unsupported, conflicts, dashboard, ports_of(core, &app), live_members(core))
         });
-        let (unsupported, conflicts, ours, peers) = found.await?;
-        let mut refusals = Vec::new();
+        let (unsupported, conflicts, dashboard, ours, peers) = found.await?;
+        let mut refusals = Vec::from_iter(dashboard);
         for (port, hosts) in unsupported {
             let message = format!(
                 "cannot publish port {}/sctp: the kernel on host {hosts} does not support SCTP",

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use crate::access::dashboard::stored::Settings;
 use crate::errors::refusal;
 use muster_api::Refusal;
 use muster_logic::core::Core;
@@ -45,6 +46,27 @@ pub(super) fn ports_of(core: &Core, app: &AppName) -> BTreeSet<PublishedPort> {
     let ports = winner.deployments.values().flat_map(|deployment| deployment.ports.iter().cloned());
     let runs = core.state().plan(app).into_iter().flat_map(Plan::open_runs);
     ports.chain(runs.flat_map(|(_, run)| run_ports(winner, &run.of, &run.variant.extras))).collect()
+}
+
+/// Returns the app that publishes a TCP port on any address.
+pub(crate) fn publisher(core: &Core, port: u16) -> Option<AppName> {
+    core.state().apps().find(|app| has_tcp(&ports_of(core, app), port)).cloned()
+}
+
+/// Refuses the port of the dashboard, unless the app has it already. Its pages could read the sessions of browsers.
+pub(super) fn dashboard_conflict(
+    core: &Core,
+    app: &AppName,
+    wanted: &BTreeSet<PublishedPort>,
+) -> Option<Refusal> {
+    let port = Settings::of(core.state())?.served.port;
+    let message = format!("cannot publish port {port}/tcp: the hosts serve the dashboard on it");
+    (has_tcp(wanted, port) && !has_tcp(&ports_of(core, app), port))
+        .then(|| refusal(message, "publish another port"))
+}
+
+fn has_tcp(ports: &BTreeSet<PublishedPort>, number: u16) -> bool {
+    ports.iter().any(|port| (port.published, port.protocol) == (number, Protocol::Tcp))
 }
 
 /// Returns those of `wanted` that another app publishes, with the app.

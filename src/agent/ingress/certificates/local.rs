@@ -1,5 +1,6 @@
 //! Creates and rotates the cluster's own CA, and signs certificates with it for servers other than the ingress.
 
+use super::dashboard;
 use super::stored::{self, StoredCertificates};
 use crate::access::dashboard::stored::Settings;
 use crate::apps::stored::managed::decode;
@@ -16,7 +17,7 @@ use muster_model::{KeyPair, LocalAuthority};
 pub(super) struct Subjects {
     /// Of sites that get no certificate elsewhere.
     pub(super) sites: Vec<String>,
-    /// Of the dashboard on all hosts.
+    /// Of the dashboard on all hosts, unless they get a certificate elsewhere.
     pub(super) dashboard: Vec<String>,
     /// Whether the hosts serve the dashboard.
     pub(super) has_dashboard: bool,
@@ -37,9 +38,15 @@ impl Subjects {
             let hosts = view.hosts.values().map(|host| host.facts);
             let hosts = hosts.flat_map(|host| [host.address.ip().to_string(), host.name.clone()]);
             let names = settings.iter().flat_map(|settings| settings.served.names.clone());
-            (names.chain(hosts).collect(), settings.is_some())
+            let all: Vec<String> = names.chain(hosts).collect();
+            (all, dashboard::sites(core.state()), settings.is_some())
         };
-        let (dashboard, has_dashboard) = cluster.core.query(query).await?;
+        let (mut dashboard, named, has_dashboard) = cluster.core.query(query).await?;
+        let named = dashboard::needed(&named, account);
+        dashboard.retain(|host| {
+            let is_local = |seen| relies_on_local(account, &stored.entries, host, seen, now);
+            named.get(host).copied().is_none_or(is_local)
+        });
         Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
     }
 

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::orders::OrderWorker;
 use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
-use super::{lego, local};
+use super::{dashboard, lego, local};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::ApiError;
@@ -18,7 +18,7 @@ use muster_logic::core::Core;
 use muster_logic::ingress::certificates::{
     Visibility, chosen, is_local_due, needed_with, obsolete, orderer, steps,
 };
-use muster_model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
+use muster_model::{Certificate, KeyPair, LocalAuthority, Sites, WallSeconds};
 
 /// Interval between checks for new routes and certificates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,6 +61,8 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Input {
     needed: BTreeMap<String, Visibility>,
+    /// Like `needed`, with the names of the dashboard. A site with `tls: local` does not stop their orders.
+    ordered: BTreeMap<String, Visibility>,
     /// Number of changes of what the cluster stores.
     version: u64,
     should_order: bool,
@@ -75,6 +77,8 @@ struct Reconciler {
     last_versions: Option<(u64, u64)>,
     encoded: EncodedObjects,
     stored: StoredCertificates,
+    /// The names of the dashboard.
+    dashboard: Sites,
     version: u64,
     /// Since when this host orders certificates, and whether it is alone in the cluster.
     ordering_since: Option<(Instant, bool)>,
@@ -95,6 +99,7 @@ impl Reconciler {
             last_versions: None,
             encoded: EncodedObjects::new(),
             stored: StoredCertificates::default(),
+            dashboard: Sites::default(),
             version: 0,
             ordering_since: None,
             last_input: None,
@@ -111,22 +116,23 @@ impl Reconciler {
         let account = self.stored.account.as_ref();
         let needed = self.cluster.certificates.sites(|sites| needed_with(sites, account));
         let Some(needed) = needed else { return Ok(()) };
+        let mut ordered = needed.clone();
+        ordered.extend(dashboard::needed(&self.dashboard, account));
         let now = self.cluster.core.now().wall;
         let should_order = self
             .ordering_since
             .is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLE_DELAY);
-        let input =
-            Input { needed, version: self.version, should_order, time: now.0 / DUE_CHECK_SECONDS };
+        let time = now.0 / DUE_CHECK_SECONDS;
+        let input = Input { needed, ordered, version: self.version, should_order, time };
         if self.last_input.as_ref() == Some(&input) {
             return Ok(());
         }
-        let needed = &input.needed;
         if should_order {
-            self.start_orders(needed, now);
+            self.start_orders(&input.ordered, now);
         }
-        self.update_ingress(needed, should_order, now).await?;
+        self.update_ingress(&input.needed, should_order, now).await?;
         if should_order {
-            self.prune(needed, now).await?;
+            self.prune(&input.ordered, now).await?;
         }
         self.last_input = Some(input);
         Ok(())
@@ -139,12 +145,14 @@ impl Reconciler {
             let now = (core.state().changes(), core.membership().changes());
             let orders = || orderer(&core.view()) == Some(core.me());
             let is_alone = core.membership().members().is_empty();
-            (seen != Some(now)).then(|| (now, encoded_objects(core.state()), orders(), is_alone))
+            let stored = || (encoded_objects(core.state()), dashboard::sites(core.state()));
+            (seen != Some(now)).then(|| (now, stored(), orders(), is_alone))
         };
-        let Some((seen, texts, orders, is_alone)) = self.cluster.core.query(query).await? else {
+        let Some((seen, (texts, names), orders, is_alone)) = self.cluster.core.query(query).await?
+        else {
             return Ok(());
         };
-        self.last_versions = Some(seen);
+        (self.last_versions, self.dashboard) = (Some(seen), names);
         let since = self.ordering_since.map_or_else(Instant::now, |(since, _)| since);
         self.ordering_since = orders.then_some((since, is_alone));
         if texts != self.encoded {

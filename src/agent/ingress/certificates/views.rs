@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::local::Subjects;
 use super::stored::StoredCertificates;
-use super::{account, custom};
+use super::{account, custom, dashboard};
 use crate::cluster::Cluster;
 use crate::errors::not_found;
 use crate::ingress::with_reasons;
@@ -40,12 +40,25 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
         }
         all
     };
-    let views = site_views(&sites, &stored, &local, now);
+    let mut needed = needed_with(&sites, stored.account.as_ref());
+    let views = site_views(&sites, &needed, &stored, &local, now);
+    let read = |core: &Core| (dashboard::sites(core.state()), dashboard::older_hosts(core.state()));
+    let (names, older) = cluster.core.query(read).await?;
+    needed.extend(dashboard::needed(&names, stored.account.as_ref()));
+    let withheld = (!older.is_empty()).then(|| {
+        format!(
+            "the agent on `{}` is too old to order or present certificates for the dashboard, so \
+             links use an address; run `muster upgrade`",
+            older.join("`, `")
+        )
+    });
+    let names = site_views(&names, &needed, &stored, &BTreeMap::new(), now).into_iter();
     Ok(WebAddressesView {
         problems: cluster.core.query(problems).await?,
         acme: stored.account.as_ref().map(account::view),
         sites: cluster.core.query(move |core| with_reasons(views, &sites, &core.view())).await?,
         certificates: custom::all(&stored),
+        dashboard: names.map(|name| SiteView { withheld: withheld.clone(), ..name }).collect(),
     })
 }
 
@@ -81,11 +94,11 @@ pub(super) async fn authority_view(
 /// Returns a line for each host name and service.
 fn site_views(
     sites: &Sites,
+    needed: &BTreeMap<String, Visibility>,
     stored: &StoredCertificates,
     local: &BTreeMap<String, Certificate>,
     now: WallSeconds,
 ) -> Vec<SiteView> {
-    let needed = needed_with(sites, stored.account.as_ref());
     let scope = stored.authority.as_ref().and_then(constraints::decode);
     let mut seen = BTreeSet::new();
     let mut views = Vec::new();
@@ -110,7 +123,7 @@ fn site_views(
                     view,
                     *visibility,
                     (stored, local, scope.as_ref()),
-                    &needed,
+                    needed,
                     now,
                 ),
                 None if route.tls == RouteTls::Passthrough => {
@@ -159,6 +172,10 @@ fn with_certificate(
 
 /// Returns when the certificate of each host name expires, in seconds since 1970.
 pub(crate) async fn expiries(cluster: &Cluster) -> Result<BTreeMap<String, u64>, ApiError> {
-    let sites = view(cluster).await?.sites.into_iter();
-    Ok(sites.filter_map(|site| Some((site.host, site.expires?))).collect())
+    let WebAddressesView { sites, dashboard, .. } = view(cluster).await?;
+    Ok(sites
+        .into_iter()
+        .chain(dashboard)
+        .filter_map(|site| Some((site.host, site.expires?)))
+        .collect())
 }

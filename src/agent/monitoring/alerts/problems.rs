@@ -99,7 +99,7 @@ pub(crate) fn describe(Overdue { volume, hosts, age: seconds, cause }: &Overdue)
 }
 
 pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
-    all.sites.iter().filter_map(|site| {
+    all.sites.iter().chain(&all.dashboard).filter_map(|site| {
         let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);
         Some(alert(AlertKind::CertificateFailing, &site.host, &message))
     })

@@ -23,11 +23,34 @@ pub(super) async fn run(format: &Format, context: &Context) -> CliResult {
         let rows: Vec<format::Row> = all.sites.iter().map(fields).collect();
         format::print_list(format, &rows, context)?;
         return Ok(Outcome::Done);
+    } else {
+        all.sites.append(&mut all.dashboard);
     }
     let columns = ["ADDRESS", "APP", "SERVICE", "CERTIFICATE", "EXPIRES"].map(Column::new);
     context.print_list(&all.sites, |site| &site.host, &columns, row)?;
     report_state(&all, context);
     Ok(Outcome::Done)
+}
+
+/// Says which certificate each name of the dashboard has. Older agents do not report it.
+pub(crate) async fn report_dashboard(context: &Context) {
+    let Ok(all) = context.client().web_addresses().await else { return };
+    for name in &all.dashboard {
+        let source = match name.certificate {
+            CertificateOrigin::Acme => format!("a certificate from {}", origin(name)),
+            CertificateOrigin::Own => "the certificate that you added".to_owned(),
+            CertificateOrigin::Local | CertificateOrigin::None | CertificateOrigin::Service => {
+                "no certificate that all browsers trust yet; it gets one like a site, see `muster \
+                 ingress ls`"
+                    .to_owned()
+            }
+        };
+        context.printer.say(&format!("`{}` has {source}", name.host));
+    }
+    let withheld = all.dashboard.iter().filter_map(|name| name.withheld.as_ref());
+    for reason in withheld.collect::<BTreeSet<_>>() {
+        context.printer.warn(reason);
+    }
 }
 
 /// Returns where a certificate comes from, for users.
