@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 from playwright.sync_api import Locator, Page, expect
 
@@ -103,6 +104,15 @@ class WithFakeAgent(FakeAgentTest):
         [sent] = self.agent.bodies("/v1/volumes/backups/set")
         self.assertEqual((sent["password"], sent["environment"]), ("one", {"ID": "a", "KEY": "b=c"}))
 
+        backups = responses["/v1/volumes/backups"]
+        backups["settings"] = {"repository": "s3:https://nas/b", "keep": {}}
+        page.reload()
+        expect(card(page, "Status")).to_contain_text("Host h2 could not use the backup repository")
+        expect(badge(page, "Backups")).to_have_text("failing")
+        backups["hosts"] = [{"host": "h2", "volumes": [{"volume": "shop_data", "last": time.time() + 60}]}]
+        page.reload()
+        expect(badge(page, "Backups")).to_have_text("on")
+
     def test_copies_that_do_not_fit_cannot_be_confirmed(self) -> None:
         responses = with_data()
         responses["/v1/volumes/protect"]["disks"] = [{"host": "h2", "mount": "/", "needed": 2048, "free": 1024}]
@@ -132,6 +142,11 @@ class WithFakeAgent(FakeAgentTest):
             expect(tile(page, "Sites ready")).to_have_text(figure)
             visit(page, "sites")
             expect(card(page, "Web addresses").locator(".badge")).to_have_text(label)
+
+    def test_a_site_with_a_closed_port_does_not_count(self) -> None:
+        responses = with_data()
+        responses["/v1/apps/shop"]["warnings"] = ["service `web` is running, but accepts no connections on port 8080"]
+        expect(tile(self.start(responses), "Sites ready")).to_have_text("0 of 1")
 
     def test_stopped_apps_and_unknown_states_are_not_counted_as_ready(self) -> None:
         responses = samples.healthy(1, {"shop": {"web": 2}, "wiki": {"web": 1}})

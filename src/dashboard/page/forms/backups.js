@@ -4,6 +4,7 @@ import { getSlowly, postSlowly } from "../lib/api.js";
 import { retention } from "../lib/format.js";
 import { html } from "../lib/ui.js";
 import { Field, Notice } from "../parts/basics.js";
+import { rememberUnreachable } from "../parts/protection.js";
 import { Lines, S3_VARIABLES, SettingsDialog, note, quoted, refusal, useFields, variables, warning, withoutLogin } from "./fields.js";
 
 const DEFAULTS = { repository: "", schedule: { cron: "0 3 * * *" }, keep: { daily: 7, weekly: 5, monthly: 12 } };
@@ -45,6 +46,7 @@ function problemsOf({ repository, password, schedule, keep }, repeated, before) 
 async function save({ request }) {
   const { repository, unreachable_from: unreachable = [] } = await postSlowly("/v1/volumes/backups/set", request);
   const warnings = unreachable.map(({ host, reason }) => `host \`${host}\` cannot use the repository: ${reason}`);
+  rememberUnreachable(repository, unreachable.map(({ host }) => host));
   let text = `volumes are backed up to \`${repository}\``;
   // A mistyped address leads to an empty repository.
   const snapshots = request.password !== null && await getSlowly("/v1/volumes/backups/snapshots").catch(() => null);

@@ -146,7 +146,10 @@ function siteOutage(site, entry) {
   if (service?.held) return state("idle", service.held);
   // The next request starts a service that has scaled to zero.
   if (service?.wanted === 0) return service.scaling ? null : state("idle", "stopped");
-  return service?.ready > service?.completed ? null : state("bad", "down");
+  if (!(service?.ready > service?.completed)) return state("bad", "down");
+  // A replica without a health check is ready although it listens on none of its ports.
+  const isClosed = (text) => text.includes(`service \`${site.service}\` is running, but accepts no connections`);
+  return entry.detail.warnings?.some(isClosed) ? state("warn", "port closed") : null;
 }
 
 /** Returns a state with `isReady`, which needs a valid certificate and a replica that answers. */
@@ -190,7 +193,7 @@ export function backupProblems({ hosts, apps = [], settings_failure: settingsFai
   return [
     ...hosts.flatMap(({ host, problem: text, volumes }) => [
       problem("warn", `Host \`${host}\` cannot remove old backups`, text),
-      ...volumes.map(({ volume, failure }) => problem("bad", `The backup of \`${volume}\` failed`, failure)),
+      ...volumes.map(({ volume, failure }) => problem("bad", `The backup of \`${volume}\` failed`, failure && `on \`${host}\`: ${failure}`)),
     ]),
     ...apps.flatMap(({ app, failure, test_failure: testFailure, unfinished_restore: command }) => [
       problem("bad", `The backup of the definition of \`${app}\` failed`, failure),

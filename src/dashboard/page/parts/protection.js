@@ -4,7 +4,8 @@
 import { now, post } from "../lib/api.js";
 import { changesCluster } from "../lib/cluster.js";
 import { count, relative } from "../lib/format.js";
-import { html, toast, useEffect, useState } from "../lib/ui.js";
+import { href } from "../lib/route.js";
+import { html, recall, remember, toast, useEffect, useState } from "../lib/ui.js";
 import { Badge, Card, Table, Text } from "./basics.js";
 
 const state = (tone, label, text) => ({ tone, label, text });
@@ -33,13 +34,29 @@ export function useCopies(me, hosts, key) {
   return applies ? loaded : null;
 }
 
+/** The agent only names the hosts that cannot use a repository when it is set, so this browser keeps them. */
+export function rememberUnreachable(repository, hosts) {
+  remember("localStorage", "unreachable", hosts.length ? JSON.stringify({ repository, hosts, at: now() }) : null);
+}
+
+/** Returns a problem for each of those hosts that has made no backup since. */
+export function unreachableProblems({ settings, hosts }) {
+  const known = JSON.parse(recall("localStorage", "unreachable"));
+  if (!known || known.repository !== settings?.repository) return [];
+  const hasSaved = (name) => hosts.some(({ host, volumes }) => host === name && volumes.some(({ last }) => last > known.at));
+  const text = "save the backup settings again to repeat this check";
+  return known.hosts.filter((host) => !hasSaved(host))
+    .map((host) => ({ tone: "bad", title: `Host \`${host}\` could not use the backup repository`, text, link: href("storage") }));
+}
+
 function backupState({ settings, hosts, apps = [], settings_failure: settingsFailure }) {
   if (!settings) return missing("Deleted or damaged data cannot be restored.");
   const volumes = hosts.flatMap((host) => host.volumes);
   const where = `To \`${settings.repository}\`${settings.schedule ? "" : ", only on request"}.`;
+  if (unreachableProblems({ settings, hosts }).length) return state("bad", "failing", where);
   if (settingsFailure || [...volumes, ...apps].some((one) => one.failure || one.test_failure)) return state("bad", "failing", where);
   const last = Math.max(0, ...volumes.map((one) => one.last ?? 0), ...apps.map((one) => one.saved ?? 0));
-  if (!last) return state("warn", "no backup yet", where);
+  if (!last) return state("warn", "no backup yet", `${where} Choose “Back up now” under Storage to see whether it works.`);
   const waiting = apps.filter((one) => !one.saved).map(({ app }) => `\`${app}\``);
   if (waiting.length) return state("warn", "incomplete", `${where} No backup of ${waiting.join(", ")} yet.`);
   return state("good", "on", `${where} The last one was ${relative(last, now())}.`);

@@ -9,7 +9,7 @@ import { href } from "../lib/route.js";
 import { html, useState } from "../lib/ui.js";
 import { Badge, Card, Empty, Icon, Loaded, Meter, Page, Text } from "../parts/basics.js";
 import { Graphs } from "../parts/graphs.js";
-import { Protection, protections, useCopies } from "../parts/protection.js";
+import { Protection, protections, unreachableProblems, useCopies } from "../parts/protection.js";
 
 const PROBLEMS_MAX = 6;
 const APPS_MAX = 12;
@@ -36,7 +36,7 @@ export function Overview({ me }) {
     ...(hosts.data ?? []).flatMap(health.hostProblems),
     ...(apps.data ?? []).flatMap((app) => health.appProblems(app, detailOf(app))),
     ...(sites.data ? health.siteProblems(sites.data, now(), details) : []),
-    ...(backups.data ? health.backupProblems(backups.data) : []),
+    ...(backups.data ? [...health.backupProblems(backups.data), ...unreachableProblems(backups.data)] : []),
     ...(addresses.data ?? []).flatMap(health.addressProblems),
     ...(git.data ?? []).flatMap(health.gitProblems),
   ];
@@ -66,7 +66,7 @@ function verdict(problems, unknown, checking, rows) {
   if (problems.length) return ["busy", `${count(problems.length, "update")} in progress`, ""];
   if (checking) return ["idle", "Checking…", "Not everything has answered yet."];
   const weak = rows.filter(({ tone }) => tone === "warn" || tone === "bad").map(({ title }) => title.toLowerCase());
-  return ["good", "All is well", weak.length ? `Nothing is failing, but protection is incomplete: ${weak.join(", ")}.` : "Nothing is failing."];
+  return ["good", "All is well", weak.length ? `No failure is known, but protection is incomplete: ${weak.join(", ")}.` : "Nothing needs your attention."];
 }
 
 function Attention({ problems, unknown, checking, rows }) {
