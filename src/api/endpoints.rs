@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::access::audit::*;
 pub use self::access::dashboard::*;
+pub use self::access::oidc::*;
 pub use self::access::operators::*;
 pub use self::access::projects::*;
 pub use self::access::tokens::*;

@@ -63,7 +63,7 @@ use muster_swarm::Caller;
 
 backend! {
     features: [
-        access::audit, access::dashboard, access::operators, access::projects, access::tokens, access::viewers,
+        access::audit, access::dashboard, access::oidc, access::operators, access::projects, access::tokens, access::viewers,
         adoption,
         apps, apps::actions, apps::changes, apps::history, apps::jobs, apps::progress, apps::settings,
         apps::sources, apps::stored,
@@ -84,7 +84,7 @@ backend! {
     /// API of an agent. Implemented by the agent's handle, and by a fake for tests.
     pub trait Backend:
         Jobs + Machines + Consoles + StoredFiles + Images + Volumes + VolumeBackups + WebAddresses + Backups +
-        ComposeProjects + Alerts + LogSinks + Checks + Dashboard + IssuedTokens + Trends + GitDeploys + Projects
+        ComposeProjects + Alerts + LogSinks + Checks + Dashboard + SingleSignOn + IssuedTokens + Trends + GitDeploys + Projects
 }
 
 /// A wrapper that implements [`Backend`] by forwarding every call.

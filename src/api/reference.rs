@@ -28,7 +28,7 @@ const SECTIONS: &[(&str, &str)] = &[
     ("Web addresses", "ingress"),
     ("Alerts and forwarded logs", "monitoring::alerts monitoring::log_sinks"),
     ("Configs and secrets", "apps::stored"),
-    ("Dashboard", "access::dashboard"),
+    ("Dashboard", "access::dashboard access::oidc"),
 ];
 
 /// Returns all operations with their sections, in the order of [`SECTIONS`].
@@ -46,7 +46,7 @@ fn operations() -> Vec<(&'static str, Operation)> {
 }
 
 /// Returns the routes that only the dashboard's server has.
-fn dashboard_operations() -> [Operation; 3] {
+fn dashboard_operations() -> [Operation; 6] {
     let sign_out = Operation {
         module: "access::dashboard",
         method: "DELETE",
@@ -71,7 +71,29 @@ fn dashboard_operations() -> [Operation; 3] {
         response: Response::WebSocket,
         ..sign_out
     };
-    [sign_in, sign_out, shell]
+    let provider = Operation {
+        method: "GET",
+        path: "/v1/session/oidc",
+        access: "link",
+        doc: "Returns the provider for single sign-on.",
+        response: Response::Json(SchemaGenerator::subschema_for::<Option<crate::LoginProvider>>),
+        ..sign_out
+    };
+    let start = Operation {
+        method: "POST",
+        path: "/v1/session/oidc/start",
+        doc: "Begins a login at the provider, which returns to `/`.",
+        response: Response::Json(SchemaGenerator::subschema_for::<crate::LoginStarted>),
+        ..provider
+    };
+    let finish = Operation {
+        path: provider.path,
+        doc: "Exchanges the code from the provider for a token.",
+        request: &[Request::Json(SchemaGenerator::subschema_for::<crate::FinishLogin>)],
+        response: Response::Json(SchemaGenerator::subschema_for::<SignedIn>),
+        ..sign_in
+    };
+    [sign_in, provider, start, finish, sign_out, shell]
 }
 
 /// Returns a type as api.md writes it: `Node`, `[Node]`, `Node?` or `string`.

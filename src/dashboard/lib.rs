@@ -19,7 +19,7 @@ mod routes;
 mod session;
 mod shell;
 
-pub use session::{Sessions, invalid_link};
+pub use session::{Sessions, invalid_link, no_provider};
 
 #[cfg(test)]
 mod tests;

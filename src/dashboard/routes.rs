@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{DefaultBodyLimit, FromRequest, Path, Request, State, WebSocketUpgrade};
 use axum::http::header::{self, HeaderMap, HeaderName};
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -22,10 +22,10 @@ use super::{files, shell};
 use muster_api::builds::BUILD_HEADER;
 use muster_api::console::CONSOLE_HEADER;
 use muster_api::router::browser_paths;
-use muster_api::{ApiError, RestoreFiles, SignIn, forbidden};
+use muster_api::{ApiError, FinishLogin, RestoreFiles, SignIn, forbidden};
 
-/// Maximum size of a request to sign in, in bytes.
-const SIGN_IN_MAX: usize = 1024;
+/// Maximum size of a request to sign in, in bytes. Some providers have long codes.
+const SIGN_IN_MAX: usize = 8192;
 /// This request responds only once a whole folder is restored, which can outlast the timeout of a relayed request.
 const RESTORE_FILES_PATH: &str = "/v1/volumes/backups/restore/files";
 
@@ -58,7 +58,12 @@ struct Shared {
 /// Returns all routes. Shells end when `stop` is cancelled.
 pub(super) fn router(sessions: Arc<dyn Sessions>, stop: CancellationToken) -> Router {
     let session = post(sign_in).delete(sign_out).layer(DefaultBodyLimit::max(SIGN_IN_MAX));
-    let mut api = Router::new().route("/v1/session", session).route("/v1/shell", get(open_shell));
+    let login = get(provider).post(finish_login).layer(DefaultBodyLimit::max(SIGN_IN_MAX));
+    let mut api = Router::new()
+        .route("/v1/session", session)
+        .route("/v1/session/oidc", login)
+        .route("/v1/session/oidc/start", post(start_login))
+        .route("/v1/shell", get(open_shell));
     for (path, is_allowed) in browser_paths() {
         let refuse = async || forbidden("this request is only available on the command line");
         api = api.route(path, if is_allowed { any(forward) } else { any(refuse) });
@@ -87,8 +92,7 @@ async fn check_origin(request: Request, next: Next) -> Response {
     let is_ours = match (text("sec-fetch-site"), text("origin")) {
         (Some(site), _) => matches!(site, "same-origin" | "none"),
         (None, Some(origin)) => {
-            // HTTP/2 has the host in the URI.
-            let own = text("host").or(request.uri().authority().map(|host| host.as_str()));
+            let own = own_host(headers, request.uri());
             origin.split_once("://").is_some_and(|(_, host)| Some(host) == own)
         }
         // Not a browser.
@@ -98,6 +102,17 @@ async fn check_origin(request: Request, next: Next) -> Response {
         return forbidden("requests from other sites are not allowed").into_response();
     }
     next.run(request).await
+}
+
+fn own_host<'r>(headers: &'r HeaderMap, uri: &'r Uri) -> Option<&'r str> {
+    let host = headers.get(header::HOST).and_then(|value| value.to_str().ok());
+    // HTTP/2 has the host in the URI.
+    host.or(uri.authority().map(|host| host.as_str()))
+}
+
+/// Returns the address of the page. The provider only accepts those that are registered there.
+fn redirect_uri(headers: &HeaderMap, uri: &Uri) -> String {
+    format!("https://{}/", own_host(headers, uri).unwrap_or_default())
 }
 
 fn token(headers: &HeaderMap) -> &str {
@@ -116,6 +131,31 @@ async fn sign_in(
 ) -> Result<Response, ApiError> {
     let Json(SignIn { code }) = request.map_err(|error| invalid_request(&error))?;
     Ok(Json(shared.sessions.sign_in(&code, browser.address).await?).into_response())
+}
+
+async fn provider(State(shared): State<Shared>) -> Result<Response, ApiError> {
+    Ok(Json(shared.sessions.provider().await?).into_response())
+}
+
+async fn start_login(
+    State(shared): State<Shared>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    Ok(Json(shared.sessions.start_login(&redirect_uri(&headers, &uri)).await?).into_response())
+}
+
+async fn finish_login(
+    State(shared): State<Shared>,
+    Extension(browser): Extension<Browser>,
+    headers: HeaderMap,
+    uri: Uri,
+    request: Result<Json<FinishLogin>, JsonRejection>,
+) -> Result<Response, ApiError> {
+    let Json(request) = request.map_err(|error| invalid_request(&error))?;
+    let redirect = redirect_uri(&headers, &uri);
+    Ok(Json(shared.sessions.finish_login(request, &redirect, browser.address).await?)
+        .into_response())
 }
 
 async fn sign_out(

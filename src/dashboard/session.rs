@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use muster_api::client::{Client, ClientError};
-use muster_api::{ApiError, SignedIn, forbidden};
+use muster_api::{ApiError, FinishLogin, LoginProvider, LoginStarted, SignedIn, forbidden};
 
 /// Interval at which open streams and shells check their session.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -21,6 +21,29 @@ pub trait Sessions: Send + Sync + 'static {
     async fn client(&self, token: &str, from: SocketAddr) -> Result<Option<Client>, ApiError>;
     /// Ends a session, if it exists.
     async fn sign_out(&self, token: &str, from: SocketAddr) -> Result<(), ApiError>;
+    /// Returns the provider for single sign-on.
+    async fn provider(&self) -> Result<Option<LoginProvider>, ApiError> {
+        Ok(None)
+    }
+    /// Begins a login at the provider, which returns to `redirect`.
+    async fn start_login(&self, _redirect: &str) -> Result<LoginStarted, ApiError> {
+        Err(no_provider())
+    }
+    /// Exchanges the code from the provider for a session.
+    async fn finish_login(
+        &self,
+        _request: FinishLogin,
+        _redirect: &str,
+        _from: SocketAddr,
+    ) -> Result<SignedIn, ApiError> {
+        Err(no_provider())
+    }
+}
+
+/// Returns the error for a login without a provider.
+pub fn no_provider() -> ApiError {
+    ApiError::user("single sign-on is off")
+        .hint("set it up with `muster dashboard enable --oidc ISSUER --client-id ID`")
 }
 
 /// Returns the error for a code that is wrong, used or expired.

@@ -376,6 +376,29 @@ pub(super) fn has_failed(
     })
 }
 
+/// Returns a warning for each site whose port is closed in a replica that listens on others.
+pub(super) fn closed_sites(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    plan: &Plan,
+) -> BTreeSet<String> {
+    let statuses = plan.assignments.iter().filter_map(|assignment| view.status(assignment));
+    let mut warnings = BTreeSet::new();
+    for status in statuses.filter(|status| status.ready && !status.past.listens_nowhere()) {
+        let service = &status.replica.service;
+        for route in revision.deployments.get(service).into_iter().flat_map(|it| &it.routes) {
+            let Some(port) = route.port.filter(|port| status.past.closed_ports.contains(port))
+            else {
+                continue;
+            };
+            warnings.extend(route.hosts.iter().map(|host| {
+                format!("site `{host}` leads to port {port} of `{service}`, which accepts no connections")
+            }));
+        }
+    }
+    warnings
+}
+
 /// Returns a warning for each service with a replica that listens on none of its ports.
 pub(super) fn closed_ports(view: &ClusterView<'_>, plan: &Plan) -> BTreeSet<String> {
     let statuses = plan.assignments.iter().filter_map(|assignment| view.status(assignment));

@@ -36,8 +36,8 @@ pub use self::age::format_age;
 pub use self::autoscaling::autoscale;
 use self::autoscaling::scaling;
 use self::completion::{
-    RolloutProgress, all_started, closed_ports, has_failed, leftover_replicas, monitored_services,
-    rollout_progress, stuck_networks,
+    RolloutProgress, all_started, closed_ports, closed_sites, has_failed, leftover_replicas,
+    monitored_services, rollout_progress, stuck_networks,
 };
 pub use self::nodes::nodes;
 use self::replicas::{
@@ -120,6 +120,7 @@ pub fn app_at(core: &Core, app: &AppName, now: Now) -> Result<AppDetail, ApiErro
         Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
     };
     warnings.extend(plan.into_iter().flat_map(|plan| closed_ports(&view, plan)));
+    warnings.extend(plan.into_iter().flat_map(|plan| closed_sites(&view, revision, plan)));
     warnings.extend(snapshots::automatic_rollback(&view, app));
     Ok(AppDetail {
         summary,

@@ -12,7 +12,7 @@ import { text } from "node:stream/consumers";
 const { default: Provider } = await import(createRequire(`${process.cwd()}/`).resolve("oidc-provider"));
 const [issuer, redirect] = process.argv.slice(2);
 const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
-const GROUPS = { gina: ["family"] };
+const GROUPS = { carl: ["family"], gina: ["family"] };
 const FORM = `<!doctype html><title>Provider</title>
   <form method="post"><label>Account <input name="account"></label><button>Continue</button></form>`;
 

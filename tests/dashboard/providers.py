@@ -59,7 +59,7 @@ def log_in_to_gitea(page: Page, account: str) -> None:
 
 
 class Provider(ABC):
-    """Has the accounts `anna`, `ben`, `gina` and `uwe`. Only `gina` is in the group `family`."""
+    """Has the accounts `anna`, `ben`, `carl`, `gina` and `uwe`. `carl` and `gina` are in the group `family`."""
 
     port: ClassVar[int]
     client_id: str
@@ -145,10 +145,12 @@ class Gitea(Provider):
         admin = f"--admin --username boss --password '{PASSWORD}' --email boss@example.org"
         self.shell(f"{self.command()} migrate; {self.command()} admin user create {admin}")
         self.start()
-        for name in ["anna", "ben", "gina", "uwe"]:
+        for name in ["anna", "ben", "carl", "gina", "uwe"]:
             email = f"{name}@example.org"
             self.call("admin/users", username=name, email=email, password=PASSWORD, must_change_password=False)
         self.call("admin/users/gina/orgs", username="family")
+        (owners,) = self.call("orgs/family/teams")
+        curl("--user", f"boss:{PASSWORD}", "-X", "PUT", f"{self.issuer}/api/v1/teams/{owners['id']}/members/carl")
         client = self.call(
             "user/applications/oauth2",
             name="muster",

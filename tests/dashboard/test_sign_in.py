@@ -73,6 +73,14 @@ class Shared:
             expect(heading(page, "Sign in")).to_be_visible()
             self.assert_refused(self.log_in("gina"), "was revoked")
 
+        def test_a_group_member_gets_no_name_that_is_in_use_or_revoked(self) -> None:
+            muster("dashboard", "link", "carl")
+            self.assert_refused(self.log_in("carl"), "already in use")
+            muster("dashboard", "revoke", "carl")
+            self.assert_refused(self.log_in("carl"), "already in use")
+            muster("dashboard", "allow", "carl", self.provider.subject("carl"), "--role", "viewer")
+            self.assert_signed_in(self.log_in("carl"), "carl", "viewer")
+
         def test_an_unknown_account_gets_nothing(self) -> None:
             page = self.log_in("uwe")
             self.assert_refused(page, f"allow .*{self.provider.subject('uwe')}")

@@ -168,6 +168,14 @@ class Sites(LabTest):
         expect(heading(page, "Edit wiki")).to_be_visible()
         expect(page.get_by_role("textbox", name="compose.yaml")).to_have_value(after(WIKI))
 
+        visit(page, "apps/wiki")
+        self.begin(page, "web", "wrong.lan")
+        page.get_by_label("Container port").fill("8080")
+        confirm(page, "Adds wrong.lan", "Add site")
+        visit(page, "sites")
+        expect(page.get_by_role("row").filter(has_text="wrong.lan")).to_contain_text("port closed")
+        expect(page.get_by_role("row").filter(has_text="plain.lan")).not_to_contain_text("port closed")
+
     def test_the_agent_checks_the_edit_of_the_file_that_has_the_sites(self) -> None:
         override = self.folder / "compose.override.yaml"
         override.write_text("services: {web: {x-ingress: {host: one.lan, port: 80}}}")

@@ -1,9 +1,13 @@
 //! The dashboard that agents serve over HTTPS. The cluster stores its settings and sessions, so that they survive
 //! restarts and can be revoked from any host.
 //!
-//! `stored` defines what is stored, `links` creates links, `sessions` signs browsers in, and `serving` runs the server.
+//! `stored` defines what is stored, `links` creates links, `sessions` signs browsers in, and `server` runs the server.
+//! For single sign-on, `oidc` changes the `accounts`, and `login` creates sessions for them.
 
+pub(super) mod accounts;
 mod links;
+mod login;
+mod oidc;
 mod server;
 mod sessions;
 pub(crate) mod stored;
@@ -111,6 +115,7 @@ async fn enable(
     if served.port == 0 {
         return Err(ApiError::user("invalid port `0`").hint("use a port from 1 to 65535"));
     }
+    server::check_unpublished(cluster, served.port).await?;
     let old = cluster.core.query(|core| Settings::of(core.state())).await?;
     if old.as_ref().is_none_or(|old| old.served.port != served.port) {
         server::await_port(served.port).await?;
@@ -123,7 +128,7 @@ async fn enable(
 async fn revoke(agent: &Agent, cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {
     stored::end_sessions(agent, cluster, name).await?.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
-        message: format!("`{name}` has no session or link"),
+        message: format!("`{name}` has no session, link or active account"),
         hint: Some("run `muster dashboard sessions` to see all of them".to_owned()),
     })
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::audit::AuditChange;
+use super::dashboard::accounts::has_account;
 use super::dashboard::stored::end_sessions;
 use super::tokens;
 use crate::cluster::Cluster;
@@ -221,6 +222,10 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
         .collect();
     match found.as_slice() {
         [found] => Ok(found.clone()),
+        [] if has_account(core.state(), wanted) => {
+            Err(ApiError::user(format!("`{wanted}` only has an account for single sign-on"))
+                .hint(format!("block it with `muster dashboard revoke {wanted}`")))
+        }
         [] => Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no operator `{wanted}` in this cluster"),

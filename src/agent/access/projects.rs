@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 
 use super::audit::AuditChange;
+use super::dashboard::accounts::has_account;
 use super::operators::check_name;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -326,6 +327,7 @@ fn check_role(
              projects"
         ))
         .hint(format!("run `muster operator rm {name}`, then {invite}"))),
+        None if has_account(state, name) => Ok(Vec::new()),
         None => {
             let message = format!("no member `{name}` has accepted an invitation yet");
             Ok(vec![Advice { message, hint: Some(invite) }])

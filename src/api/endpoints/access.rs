@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod dashboard;
+pub(crate) mod oidc;
 pub(crate) mod operators;
 pub(crate) mod projects;
 pub(crate) mod tokens;

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::{ApiError, Dashboard, DashboardView};
+use crate::{ApiError, Dashboard, DashboardView, SingleSignOn};
 
 #[async_trait]
 impl Dashboard for FakeBackend {
@@ -11,3 +11,5 @@ impl Dashboard for FakeBackend {
         Ok(DashboardView::default())
     }
 }
+
+impl SingleSignOn for FakeBackend {}

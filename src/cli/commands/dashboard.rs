@@ -1,5 +1,6 @@
 //! `muster dashboard`.
 
+mod oidc;
 mod open;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
-use muster_api::{DashboardSettings, LinkRequest, NameRequest, SessionView};
+use muster_api::{AllowAccount, DashboardSettings, LinkRequest, NameRequest, SessionView};
 use muster_model::Role;
 
 /// Default TCP port of the shared dashboard.
@@ -37,14 +38,27 @@ pub(crate) struct DashboardArgs {
 enum DashboardCommand {
     /// Serve the dashboard on all hosts over HTTPS
     ///
-    /// The certificates come from the cluster's own CA; see `muster ingress ca`.
+    /// Each `--name` gets its certificate like a site. Addresses get one from the cluster's own CA; see `muster ingress ca`.
+    /// With `--oidc`, the port and the names stay as they are unless you give others.
     Enable {
         /// TCP port on all hosts
         #[arg(long, default_value_t = DEFAULT_PORT)]
         port: u16,
-        /// Another host name or IPv4 address for the certificates; can be repeated
+        /// A host name or IPv4 address that leads to the hosts; links use the first. Can be repeated
         #[arg(long = "name", value_name = "HOST")]
         names: Vec<String>,
+        #[command(flatten)]
+        oidc: oidc::OidcArgs,
+    },
+    /// Let an account of the provider for single sign-on sign in as a person
+    Allow {
+        /// Name of the person, also in projects and the audit log
+        name: String,
+        /// The provider's id of the account; the sign-in page shows it when it refuses one
+        subject: String,
+        /// By default, the role of the person, or `member` for a new name
+        #[arg(long, value_enum)]
+        role: Option<RoleArg>,
     },
     /// Stop serving the dashboard on the hosts, and end all sessions
     Disable,
@@ -57,7 +71,7 @@ enum DashboardCommand {
         /// Role in the session; by default, the role of the person, or `member` for a new name
         #[arg(long, value_enum)]
         role: Option<RoleArg>,
-        /// The host that the link leads to
+        /// Lead to the address of this host, instead of the dashboard's name
         #[arg(long, value_name = "HOST")]
         host: Option<String>,
         /// How long the link is valid
@@ -67,9 +81,9 @@ enum DashboardCommand {
         #[arg(long, value_name = "TIME", default_value = "12h", value_parser = args::duration)]
         session: Duration,
     },
-    /// List sessions and unused links
+    /// List sessions, unused links, and the accounts for single sign-on
     Sessions,
-    /// End the sessions and links of a person
+    /// End the sessions and links of a person, and block their account for single sign-on
     Revoke {
         /// Name of the person
         name: String,
@@ -87,12 +101,24 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
     }
     let client = context.client();
     match command {
-        DashboardCommand::Enable { port, names } => {
+        DashboardCommand::Allow { name, subject, role } => {
+            oidc::allow(&AllowAccount { name, subject, role: role.map(Role::from) }, context).await
+        }
+        DashboardCommand::Enable { mut port, mut names, oidc } => {
+            // First, because it is the most likely to be refused.
+            if let Some(message) = oidc.apply(context).await? {
+                context.printer.say(&message);
+                if let Some(old) = client.dashboard().await?.settings {
+                    port = if port == DEFAULT_PORT { old.port } else { port };
+                    names = if names.is_empty() { old.names } else { names };
+                }
+            }
             let changed = client.set_dashboard(Some(&DashboardSettings { port, names })).await?;
             let outcome = stored::finish(changed, "the settings are stored", context);
             context.printer.say(&format!(
                 "all hosts serve the dashboard on port {port}; sign in with `muster dashboard link`"
             ));
+            ingress::ls::report_dashboard(context).await;
             ingress::ca::warn_about_scope(context).await;
             outcome
         }
@@ -112,6 +138,7 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
             let view = client.dashboard().await?;
             let columns = ["NAME", "ROLE", "FROM", "EXPIRES", "INVITED BY"].map(Column::new);
             context.print_list(&view.sessions, |one| &one.name, &columns, row)?;
+            oidc::list(context).await?;
             if view.settings.is_none() {
                 context.printer.say("the hosts do not serve the dashboard");
             }
@@ -136,11 +163,15 @@ async fn link(request: &LinkRequest, context: &Context) -> CliResult {
         "valid once, for {ttl}; signs in `{name}` with the role `{role}` for {session}"
     ));
     if role == Role::Member && request.name.is_some() {
-        context.printer.say(&format!(
-            "a member only sees its projects; add one with `muster project grant APP {name} ROLE`"
-        ));
+        explain_members(name, context);
     }
     Ok(Outcome::Done)
+}
+
+fn explain_members(name: &str, context: &Context) {
+    context.printer.say(&format!(
+        "a member only sees its projects; add one with `muster project grant APP {name} ROLE`"
+    ));
 }
 
 fn row(session: &SessionView) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 import { session, signIn } from "./lib/api.js";
 import { changesCluster, seesCluster, useMe } from "./lib/cluster.js";
+import { finishLogin } from "./lib/login.js";
 import { ME, prefetch } from "./lib/poll.js";
 import { route, takeCode } from "./lib/route.js";
 import { Shared, html, render, toast, useErrorBoundary, useShared } from "./lib/ui.js";
@@ -51,20 +52,19 @@ function Root() {
   return token ? html`<${SignedIn} key=${token} />` : html`<${Welcome} reason=${reason} error=${error} />`;
 }
 
-async function signInFromLink() {
+async function signInFromAddress() {
   const code = takeCode();
-  if (code === null) return;
   try {
-    await signIn(code);
+    await (code === null ? finishLogin() : signIn("/v1/session", { code }));
   } catch (error) {
     if (session.value.token) toast.set({ text: `${error.message}; you are still signed in as before` });
     else session.set({ token: null, error });
   }
 }
 
-addEventListener("hashchange", signInFromLink);
+addEventListener("hashchange", signInFromAddress);
 if (route.value.section) loadOthers();
-await signInFromLink();
+await signInFromAddress();
 if (session.value.token) [ME, "/v1/apps"].forEach(prefetch);
 render(html`<${Root} />`, document.getElementById("root"));
 // Load them while the agent answers: browsers do not retry a failed import.

@@ -138,6 +138,9 @@ pub struct HostFacts {
     /// Whether it knows [preferred hosts](crate::PreferredHost), and fetches data that has failed over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fails_back: bool,
+    /// Whether it knows the accounts of single sign-on. Older agents do not block those of a person who is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub signs_in: bool,
     /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -275,6 +278,7 @@ impl HostFacts {
             takes_snapshots: true,
             restricts_egress: true,
             fails_back: true,
+            signs_in: true,
             anonymous_volumes: BTreeMap::new(),
             blocked_paths: BTreeMap::new(),
             missing_data: BTreeMap::new(),

@@ -73,7 +73,10 @@ fn deployer_works_in_one_project_and_sees_no_other() {
 fn member_sees_the_reduced_protection_of_its_own_database_only() {
     isolated(|| {
         let host = Host::initialized();
-        let file = "services:\n  db: {image: 'postgres:17', volumes: ['data:/var/lib/postgresql/data']}\n\
+        // It never starts, so its host cannot find out that it is no database.
+        let file = "services:\n  first: {image: 'nginx:1.27'}\n  db: {image: 'nginx:1.27', \
+                    depends_on: {first: {condition: service_completed_successfully}}, \
+                    volumes: ['data:/var/lib/postgresql/data']}\n\
                     volumes: {data: {x-standby: {sync: true}}}\n";
         host.sandbox.write("db.yaml", file);
         for app in ["blog", "shop"] {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use super::accounts::Provider;
+use super::login;
 use super::stored::{self, Session};
 use crate::access::audit::AuditChange;
 use crate::handle::Agent;
 use muster_api::client::{Client, ClientError, Connect, Duplex};
 use muster_api::server::OperatorServer;
-use muster_api::{ApiError, Principal, SignedIn, forbidden};
+use muster_api::{ApiError, FinishLogin, LoginProvider, LoginStarted, Principal, SignedIn};
 use muster_dashboard::{Sessions, invalid_link, secret};
 use muster_model::WallSeconds;
 use muster_swarm::Caller;
@@ -70,10 +72,8 @@ impl Sessions for StoredSessions {
         let link = self.find(code, false).await?.ok_or_else(invalid_link)?;
         let cluster = self.agent.cluster()?;
         if link.host != cluster.host {
-            return Err(forbidden("this link is for another host").hint(format!(
-                "create one for this host with `muster dashboard link --host {}`",
-                cluster.settings.name
-            )));
+            let request = crate::rpc::calls::UseLink { code: code.to_owned(), browser: from };
+            return super::links::forward(&self.agent, &cluster, &link.host, request).await;
         }
         let token = stored::new_secret(stored::slot_of(code));
         let expires = WallSeconds(cluster.core.now().wall.0 + link.session_seconds);
@@ -97,6 +97,24 @@ impl Sessions for StoredSessions {
             self.replace(token, None, session.caller(from)).await?;
         }
         Ok(())
+    }
+
+    async fn provider(&self) -> Result<Option<LoginProvider>, ApiError> {
+        let found = self.agent.cluster()?.core.query(|core| Provider::of(core.state())).await?;
+        Ok(found.map(|Provider { issuer, .. }| LoginProvider { issuer }))
+    }
+
+    async fn start_login(&self, redirect: &str) -> Result<LoginStarted, ApiError> {
+        login::start(&*self.agent.cluster()?, redirect).await
+    }
+
+    async fn finish_login(
+        &self,
+        request: FinishLogin,
+        redirect: &str,
+        from: SocketAddr,
+    ) -> Result<SignedIn, ApiError> {
+        login::finish(&self.agent, request, redirect, from).await
     }
 }
 

@@ -6,17 +6,23 @@ use std::net::SocketAddr;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
+use super::accounts::{self, Account};
 use crate::apps::stored::managed::decode;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use muster_api::{ApiError, DashboardSettings, StoredChanged};
+use muster_api::{AccountView, ApiError, DashboardSettings, StoredChanged};
 use muster_dashboard::secret;
+use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{HostId, Role, StoredKind, StoredName, WallSeconds};
 use muster_swarm::{Actor, Caller, DASHBOARD_ID};
 
 /// Name of the settings. All other objects of their kind are sessions.
 const SETTINGS: &str = "settings";
+/// Maximum number of links and sessions that one host creates.
+const SLOTS_MAX: usize = 200;
+/// Maximum number of links and sessions of one person.
+pub(super) const SESSIONS_PER_USER_MAX: usize = 20;
 
 /// The settings, which exist while the dashboard is enabled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +42,9 @@ pub(crate) struct Session {
     pub(super) invited_by: String,
     /// Operators whose removal ends it: its creator, and the person if they have a certificate.
     pub(crate) operators: Vec<HostId>,
+    /// For single sign-on, the state of the account and the provider. It ends when they change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) account: Option<String>,
     /// See [`Settings::epoch`].
     pub(super) epoch: String,
     /// The only host that accepts the code. Two hosts could both accept it before they hear of each other.
@@ -55,20 +64,45 @@ pub(super) fn slot(host: &HostId, number: usize) -> String {
     format!("{host}-{number}")
 }
 
+/// Returns a slot of a host that is not among those in use.
+pub(super) fn free_slot(
+    host: &HostId,
+    used: &BTreeMap<String, Session>,
+) -> Result<String, ApiError> {
+    (0..SLOTS_MAX).map(|n| slot(host, n)).find(|slot| !used.contains_key(slot)).ok_or_else(|| {
+        ApiError::user(format!("this host has created {SLOTS_MAX} sessions and links"))
+            .hint("end some with `muster dashboard revoke NAME`")
+    })
+}
+
 /// Returns the host that has created the link in a slot.
 fn host_of(slot: &str) -> HostId {
     slot.rsplit_once('-').map_or(slot, |(host, _)| host).into()
 }
 
-/// Ends the sessions and links of a person. Returns `None` if there are none.
+/// Ends the sessions and links of a person, and blocks their accounts at the provider. Returns `None` if there are none.
 pub(crate) async fn end_sessions(
     agent: &Agent,
     cluster: &Cluster,
     user: &str,
 ) -> Result<Option<StoredChanged>, ApiError> {
     let now = cluster.core.now().wall;
-    let sessions = cluster.core.query(move |core| Session::all(core.state(), now)).await?;
+    let person = user.to_owned();
+    let read = move |core: &Core| {
+        let (state, sessions) = (core.state(), Session::all(core.state(), now));
+        let exists = sessions.values().any(|session| session.name == person)
+            || state.operators().values().any(|(_, operator)| operator.name == person);
+        (sessions, Account::all(state), Account::placeholder(state, &person).filter(|_| exists))
+    };
+    let (sessions, accounts, placeholder) = cluster.core.query(read).await?;
     let mut last = None;
+    if let Some(account) = placeholder {
+        last = Some(agent.write_stored(cluster, account.name(), Some(&account), |_| true).await?);
+    }
+    for old in accounts.into_iter().filter(|it| it.shown.name == user && !it.shown.blocked) {
+        let account = Account::new(&old.issuer, AccountView { blocked: true, ..old.shown });
+        last = Some(agent.write_stored(cluster, account.name(), Some(&account), |_| true).await?);
+    }
     for (slot, _) in sessions.iter().filter(|(_, session)| session.name == user) {
         last = Some(agent.write_stored(cluster, name(slot), None::<&()>, |_| true).await?);
     }
@@ -113,6 +147,7 @@ impl Session {
         let is_valid = now.0 < session.expires.0
             && !is_orphaned
             && Settings::of(state)?.epoch == session.epoch
+            && session.account.as_ref().is_none_or(|stamp| accounts::is_current(state, stamp))
             && session.operators.iter().all(|id| operators.contains_key(id));
         is_valid.then_some(session)
     }

@@ -40,8 +40,8 @@ function setSession(token, reason) {
 }
 
 /** Exchanges a one-time code for a session. */
-export async function signIn(code) {
-  const { token } = await post("/v1/session", { code });
+export async function signIn(path, request) {
+  const { token } = await post(path, request);
   setSession(token);
 }
 
@@ -64,7 +64,7 @@ const unanswered = () => new ApiError(0, "the agent does not answer");
 
 /** Returns a successful response, or throws an `ApiError`. */
 export async function send(method, path, body, signal) {
-  const signingIn = method === "POST" && path === "/v1/session";
+  const signingIn = method === "POST" && path.startsWith("/v1/session");
   const token = signingIn ? null : session.value.token;
   const headers = {};
   if (token) headers.Authorization = `Bearer ${token}`;

@@ -148,7 +148,8 @@ function siteOutage(site, entry) {
   if (service?.wanted === 0) return service.scaling ? null : state("idle", "stopped");
   if (!(service?.ready > service?.completed)) return state("bad", "down");
   // A replica without a health check is ready although it listens on none of its ports.
-  const isClosed = (text) => text.includes(`service \`${site.service}\` is running, but accepts no connections`);
+  const isClosed = (text) => text.includes(`service \`${site.service}\` is running, but accepts no connections`)
+    || text.startsWith(`site \`${site.host}\` leads to port`);
   return entry.detail.warnings?.some(isClosed) ? state("warn", "port closed") : null;
 }
 

@@ -1,17 +1,20 @@
 // What surrounds the views: navigation, the person, warnings about the connection, and the sign-in page.
 
-import { now, signOut } from "../lib/api.js";
+import { get, now, session, signOut } from "../lib/api.js";
 import { NORMAL_MS, seesCluster, useClusterPoll } from "../lib/cluster.js";
 import { clock, count, relative, sentence } from "../lib/format.js";
+import { startLogin } from "../lib/login.js";
 import { lastAnswer } from "../lib/poll.js";
 import { href } from "../lib/route.js";
-import { html, recall, remember, toast, useEffect, useShared } from "../lib/ui.js";
+import { html, recall, remember, toast, useEffect, useShared, useState } from "../lib/ui.js";
 import { ErrorNotice, Icon, Notice, Text } from "./basics.js";
 
-const SECTIONS = ["overview", "apps", "hosts", "sites", "storage", "events"];
+const SECTIONS = ["overview", "apps", "hosts", "sites", "storage", "people", "events"];
 /** Sections without a link of their own, and the link that is marked instead. */
 const PARENTS = new Map([["deploy", "apps"], ["updates", "apps"], ["git", "apps"], ["backups", "storage"]]);
 const TOAST_MS = 8000;
+
+const isAdmin = (me) => Object.values(me.projects ?? {}).includes("admin");
 
 const root = document.documentElement;
 root.dataset.theme = recall("localStorage", "theme") ?? "";
@@ -30,7 +33,7 @@ const Brand = () => html`<span class="brand">
 </span>`;
 
 export function Frame({ me, outage, section, children }) {
-  const sections = SECTIONS.filter((name) => name !== "hosts" || seesCluster(me));
+  const sections = SECTIONS.filter((name) => seesCluster(me) || (name === "people" ? isAdmin(me) : name !== "hosts"));
   const current = PARENTS.get(section) ?? (section || "overview");
   return html`<div class="frame ${outage ? "stale" : ""}">
     <header>
@@ -79,6 +82,16 @@ function Toast() {
   return html`<div class="toast" role="status">${shown && html`<p><${Text} text=${sentence(shown.text)} /></p>`}</div>`;
 }
 
+function SingleSignOn() {
+  const [provider, setProvider] = useState(null);
+  useEffect(() => {
+    // Links work without it.
+    get("/v1/session/oidc").then(setProvider, () => {});
+  }, []);
+  const start = () => startLogin().catch((error) => session.set({ token: null, error }));
+  return provider && html`<p><button class="primary" onClick=${start}>Sign in with ${new URL(provider.issuer).hostname}</button></p>`;
+}
+
 /** Shown without a session, or while `retrying` to reach the agent for the first time. */
 export function Welcome({ reason, error, retrying }) {
   const title = retrying ? "Connecting…" : "Sign in";
@@ -94,7 +107,8 @@ export function Welcome({ reason, error, retrying }) {
     <h1>${title}</h1>
     ${reason && html`<${Notice} tone="idle" role="alert" text=${reason} />`}
     ${error && html`<${ErrorNotice} error=${error} />`}
-    ${!retrying && html`<p>Run <code>muster dashboard</code> on your machine, or ask an operator for a one-time link
+    ${!retrying && html`<${SingleSignOn} />
+      <p>Run <code>muster dashboard</code> on your machine, or ask an operator for a one-time link
         from <code>muster dashboard link</code>.</p>
       <form onSubmit=${submit}>
         <label class="field">One-time link<input name="link" required autocomplete="off" spellcheck=${false} /></label>

@@ -70,7 +70,9 @@ function copiesState({ copies, auto, sync, sets, databases = [], unchecked = [] 
   if (!copies && !copied.length) return missing("If a host fails, apps with data on it wait until it is back.");
   const problem = data.find((one) => one.problem)?.problem.message;
   const share = `${copied.filter((one) => one.done).length} of ${data.length} volumes and paths have a copy`;
-  if (copied.length < data.length) return state("warn", "incomplete", `${share}${problem ? `: ${problem}` : ""}.`);
+  // The plan has no copies for data with a problem, although one may exist.
+  const doubt = problem && `${data.length - copied.length} of ${data.length} volumes and paths get no current copy: ${problem}.`;
+  if (copied.length < data.length) return state("warn", "incomplete", doubt ?? `${share}.`);
   if (copied.some((one) => !one.done)) return state("busy", "copying", `${share}.`);
   const late = databases.find((one) => one.state !== "in_sync");
   if (late) return state("warn", "not in sync", `${share}, but a failover would lose commits of \`${late.app}/${late.service}\`.`);

@@ -9,6 +9,7 @@ import { Events } from "./events.js";
 import { Files } from "./files.js";
 import { Host } from "./host.js";
 import { Hosts } from "./hosts.js";
+import { People } from "./people.js";
 import { Sites } from "./sites.js";
 import { Storage } from "./storage.js";
 
@@ -22,6 +23,7 @@ const VIEWS = new Map([
   ["sites", [Sites]],
   ["storage", [Storage, Files]],
   ["backups", [BackedUpVolumes, BackupFiles]],
+  ["people", [People]],
   ["events", [Events]],
 ]);
 

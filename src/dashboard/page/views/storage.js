@@ -96,7 +96,7 @@ export function Storage({ me }) {
     <${Card} title="Volumes">
       <${Loaded} from=${volumes}>${({ silent }) => html`
         <${MissingHosts} hosts=${silent.map((one) => one.host)} what="volumes" />
-        <${Table} label="Volumes" columns=${columns} empty="No app has a volume" rows=${current} />`}
+        <${Table} label="Volumes" columns=${columns} empty=${silent.length ? null : "No app has a volume"} rows=${current} />`}
       <//>
     <//>
     ${volumes.data?.databases && html`<${Card} title="Synchronous copies">

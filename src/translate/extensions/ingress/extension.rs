@@ -67,7 +67,7 @@ fields! {
         /// networks and addresses of clients. `lan` stands for all private networks
         allow: Vec<IpNet> = guard(networks()).or_empty().by_default("everybody"),
         /// networks of other proxies in front of your hosts, such as a load balancer. They may say who the client is,
-        /// in `X-Forwarded-For`
+        /// in `X-Forwarded-For` or with the PROXY protocol
         trust: Vec<IpNet> = networks().nullable().or_empty().by_default("nobody"),
         /// lines of `htpasswd -nB NAME`, with `$$` for each `$`
         users: Vec<String> = guard(filters::users()).or_empty().by_default("everybody"),
