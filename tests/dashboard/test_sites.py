@@ -171,7 +171,7 @@ class Sites(LabTest):
         visit(page, "apps/wiki")
         self.begin(page, "web", "wrong.lan")
         page.get_by_label("Container port").fill("8080")
-        confirm(page, "Adds wrong.lan", "Add site")
+        confirm(page, "host: wrong.lan", "Add site")
         visit(page, "sites")
         expect(page.get_by_role("row").filter(has_text="wrong.lan")).to_contain_text("port closed")
         expect(page.get_by_role("row").filter(has_text="plain.lan")).not_to_contain_text("port closed")
