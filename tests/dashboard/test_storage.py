@@ -323,5 +323,5 @@ class Storage(LabTest):
         expect(link(page, "beach.jpg")).to_be_visible()
         check_denied("wiki_keys", "h1", "may not read")
         muster("project", "grant", "wiki", "mia", "admin")
-        check_denied("wiki_keys", "h1", "may not enter service")
+        check_denied("wiki_keys", "h1", "may not read")
         check_denied(str(self.folder / "pages"), "h1", "may not read")
