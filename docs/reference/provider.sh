@@ -27,11 +27,11 @@ case $(field verb) in
       place=$(find "$SHELF" -type f -empty | sort | head -n 1)
       [ -n "$place" ] || no 'the shelf is empty'
       echo "$key" >"$place"
-    elif "$REMOTE" "${place##*/}" muster nodes --quiet >/dev/null 2>&1 </dev/null; then
+    elif "$REMOTE" "${place##*/}" muster host ls --quiet >/dev/null 2>&1 </dev/null; then
       yes
     fi
     # By standard input, as arguments are seen by others on a machine.
-    join token | "$REMOTE" "${place##*/}" muster join - \
+    join token | "$REMOTE" "${place##*/}" muster cluster join - \
       --name "${place##*/}" --label "muster.provider=$(join muster.provider)" >&2 && yes
     : >"$place"
     no "${place##*/} does not join"

@@ -102,7 +102,7 @@ impl Agent {
             kind: ErrorKind::NotInCluster,
             message: "this host does not belong to a cluster".to_owned(),
             hint: Some(
-                "create a cluster with `muster init`, or join one with `muster join TOKEN`"
+                "create a cluster with `muster cluster init`, or join one with `muster cluster join TOKEN`"
                     .to_owned(),
             ),
         })?;
@@ -114,7 +114,9 @@ impl Agent {
                      volumes are kept",
                     cluster.identity.cluster()
                 ),
-                hint: Some("to join again as a new host, run `muster join TOKEN`".to_owned()),
+                hint: Some(
+                    "to join again as a new host, run `muster cluster join TOKEN`".to_owned(),
+                ),
             });
         }
         Ok(cluster)

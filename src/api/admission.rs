@@ -157,6 +157,6 @@ pub(crate) fn require_project(me: &Permissions) -> Result<(), ApiError> {
     }
     let (name, role) = (&me.name, ProjectRole::Deployer);
     Err(forbidden(format!("permission denied: `{name}` has no role in any project")).hint(format!(
-        "ask an operator or an admin of the project to run `muster project grant PROJECT {name} {role}`"
+        "ask an operator or an admin of the project to run `muster access grant PROJECT {name} {role}`"
     )))
 }

@@ -89,7 +89,7 @@ impl FakeBackend {
         }
         if !state.in_cluster {
             let error = ApiError::user("this host does not belong to a cluster")
-                .hint("create a cluster with `muster init`, or join one with `muster join TOKEN`");
+                .hint("create a cluster with `muster cluster init`, or join one with `muster cluster join TOKEN`");
             return Err(ApiError { kind: ErrorKind::NotInCluster, ..error });
         }
         Ok(state)
@@ -154,7 +154,7 @@ impl Backend for FakeBackend {
     async fn join(&self, request: JoinRequest) -> Result<Status, ApiError> {
         if request.token != "good-token" {
             return Err(ApiError::user("the token is unknown or was used")
-                .hint("make another one with `muster token create`"));
+                .hint("make another one with `muster access token create`"));
         }
         self.set_in_cluster(true)?;
         Ok(self.current_status())

@@ -59,7 +59,7 @@ impl Permissions {
             None => format!("has no role in project `{app}`"),
         };
         Err(forbidden(format!("permission denied: `{name}` {problem}")).hint(format!(
-            "ask an operator or an admin of the project to run `muster project grant {app} {name} \
+            "ask an operator or an admin of the project to run `muster access grant {app} {name} \
              {needed}`"
         )))
     }
@@ -110,7 +110,7 @@ pub(super) fn read_only(name: &str) -> ApiError {
         "permission denied: `{name}` has the role `viewer`, which may not change anything or read secrets"
     ))
     .hint(
-        "ask for an invitation with the role `operator`: `muster operator create NAME --role \
+        "ask for an invitation with the role `operator`: `muster access invite NAME --role \
          operator`",
     )
 }

@@ -158,7 +158,9 @@ impl ClusterSettings {
             StoredKind::Dashboard => {
                 Some("enable the dashboard again with `muster dashboard enable`".to_owned())
             }
-            StoredKind::Token => Some("create new deploy tokens with `muster token`".to_owned()),
+            StoredKind::Token => {
+                Some("create new deploy tokens with `muster access token`".to_owned())
+            }
             _ => (*name == witness::settings_name()).then(|| "set the witness up again".to_owned()),
         });
         let manual = Vec::from_iter(BTreeSet::from_iter(manual));

@@ -6,37 +6,29 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, CliResult, Outcome};
 use super::state::Context;
 use crate::commands::{
-    adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
-    compose_export, compose_top, config, configs, context, cp, create, dashboard, deploy, diff,
-    doctor, down, events, exec, export, forward, history, host, image, images, ingress, init, job,
-    join, kill, leave, log_sink, logs, ls, migrate, network, node, nodes, notify, operator, pause,
-    plan, port, project, ps, pull, push, registry, restart, restore, rm, rollback, rollout, run,
-    scale, secret, start, stats, stop, token, top, unpause, up, upgrade, version, volume, volumes,
-    wait, watch,
+    access, adopt, agent, alert, apply, attach, autoscale, backup, build, check, cluster,
+    completion, compose_export, compose_top, config, configs, context, cp, create, dashboard, diff,
+    doctor, down, events, exec, export, forward, git, history, host, image, images, ingress, job,
+    kill, logs, ls, migrate, network, pause, plan, port, ps, pull, push, restart, restore, rm,
+    rollback, rollout, run, scale, secret, start, stats, stop, top, unpause, up, version, volume,
+    volumes, wait, watch,
 };
 use crate::compose_cli::{drop_in, unsupported};
+use crate::renamed::{self, Renamed};
 
 /// All commands, in the order of the help.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    Init(init::InitArgs),
-    Join(join::JoinArgs),
-    Leave(leave::LeaveArgs),
-    Token(token::TokenArgs),
-    Nodes(nodes::NodesArgs),
-    Node(node::NodeArgs),
     Host(host::HostArgs),
-    Upgrade(upgrade::UpgradeArgs),
     Network(network::NetworkArgs),
-    Project(project::ProjectArgs),
-    Operator(operator::OperatorArgs),
-    Ca(ca::CaArgs),
+    Access(access::AccessArgs),
     Cluster(cluster::ClusterArgs),
     Context(context::ContextArgs),
     Up(up::UpArgs),
     Create(create::CreateArgs),
     Plan(plan::PlanArgs),
-    Deploy(deploy::DeployArgs),
+    #[command(alias = "deploy")]
+    Git(git::GitArgs),
     Apply(apply::ApplyArgs),
     Down(down::DownArgs),
     Adopt(adopt::AdoptArgs),
@@ -51,16 +43,15 @@ pub(super) enum Command {
     Ps(ps::PsArgs),
     Ls(ls::LsArgs),
     Port(port::PortArgs),
-    Volumes(volumes::VolumesArgs),
     Volume(volume::VolumeArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
     Ingress(ingress::IngressArgs),
     Logs(logs::LogsArgs),
-    LogSink(log_sink::LogSinkArgs),
     Attach(attach::AttachArgs),
     Events(events::EventsArgs),
-    Notify(notify::NotifyArgs),
+    #[command(alias = "notify")]
+    Alert(alert::AlertArgs),
     Stats(stats::StatsArgs),
     Dashboard(dashboard::DashboardArgs),
     Top(top::TopArgs),
@@ -77,10 +68,8 @@ pub(super) enum Command {
     Rollback(rollback::RollbackArgs),
     Rollout(rollout::RolloutArgs),
     Secret(secret::SecretArgs),
-    Registry(registry::RegistryArgs),
     Build(build::BuildArgs),
     Image(image::ImageArgs),
-    Images(images::ImagesArgs),
     Pull(pull::PullArgs),
     Push(push::PushArgs),
     Configs(configs::ConfigsArgs),
@@ -89,10 +78,16 @@ pub(super) enum Command {
     Export(export::ExportArgs),
     Migrate(migrate::MigrateArgs),
     Doctor(doctor::DoctorArgs),
-    Audit(audit::AuditArgs),
     Agent(agent::AgentArgs),
     Version(version::VersionArgs),
     Completion(completion::CompletionArgs),
+    #[command(flatten)]
+    Renamed(Renamed),
+    // Docker Compose has these two. They are not listed, because `volume ls` and `image ls` show more.
+    #[command(hide = true)]
+    Volumes(volumes::VolumesArgs),
+    #[command(hide = true)]
+    Images(images::ImagesArgs),
     #[command(hide = true)]
     Bridge(unsupported::IgnoredArgs),
     #[command(hide = true)]
@@ -123,9 +118,7 @@ pub(super) async fn dispatch(
     context: &Context,
 ) -> CliResult {
     match command {
-        Command::Init(_)
-        | Command::Join(_)
-        | Command::IngressProxy
+        Command::IngressProxy
         | Command::DockerApiProxy
         | Command::Datapath
         | Command::InterimResolver
@@ -135,24 +128,15 @@ pub(super) async fn dispatch(
         }
         // It cannot lock its journal there.
         Command::Migrate(_) if cfg!(windows) => Err(CliError::not_on_windows("`muster migrate`")),
-        Command::Init(args) => init::run(args, context).await,
-        Command::Join(args) => join::run(args, context).await,
-        Command::Leave(args) => leave::run(args, context).await,
-        Command::Token(args) => token::run(args, project, context).await,
-        Command::Nodes(args) => nodes::run(args, context).await,
-        Command::Node(args) => node::run(args, context).await,
         Command::Host(args) => host::run(args, context).await,
-        Command::Upgrade(args) => upgrade::run(args, context).await,
-        Command::Ca(args) => ca::run(args, context).await,
-        Command::Cluster(args) => cluster::run(args, context).await,
+        Command::Cluster(args) => cluster::run(args.command, context).await,
         Command::Network(args) => network::run(args, context).await,
-        Command::Project(args) => project::run(args, context).await,
-        Command::Operator(args) => operator::run(args, context).await,
+        Command::Access(args) => access::run(args, project, context).await,
         Command::Context(args) => context::run(args, context).await,
         Command::Up(args) => up::run(args, project, context).await,
         Command::Create(args) => create::run(args, project, context).await,
         Command::Plan(args) => plan::run(args, project, context).await,
-        Command::Deploy(args) => deploy::run(args, project, context).await,
+        Command::Git(args) => git::run(args, project, context).await,
         Command::Apply(args) => apply::run(args, context).await,
         Command::Down(args) => down::run(args, project, context).await,
         Command::Adopt(args) => adopt::run(args, project, context).await,
@@ -174,8 +158,7 @@ pub(super) async fn dispatch(
         Command::Ps(args) => ps::run(args, project, context).await,
         Command::Ls(args) => ls::run(args, context).await,
         Command::Logs(args) => logs::run(args, project, context).await,
-        Command::LogSink(args) => log_sink::run(args, context).await,
-        Command::Notify(args) => notify::run(args, context).await,
+        Command::Alert(args) => alert::run(args, context).await,
         Command::Events(args) => events::run(args, context).await,
         Command::Stats(args) => stats::run(args, project, context).await,
         Command::Dashboard(args) => dashboard::run(args, context).await,
@@ -193,7 +176,6 @@ pub(super) async fn dispatch(
         Command::Rollback(args) => rollback::run(args, project, context).await,
         Command::Rollout(args) => rollout::run(args, project, context).await,
         Command::Secret(args) => secret::run(args, project, context).await,
-        Command::Registry(args) => registry::run(args, context).await,
         Command::Build(args) => build::run(args, project, context).await,
         Command::Image(args) => image::run(args, context).await,
         Command::Images(args) => images::run(args, project, context).await,
@@ -205,10 +187,10 @@ pub(super) async fn dispatch(
         Command::Export(args) => export::run(args, project, context).await,
         Command::Migrate(args) => migrate::run(args, project, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,
-        Command::Audit(args) => audit::run(args, context).await,
         Command::Agent(args) => agent::run(args, entry, context).await,
         Command::Version(args) => version::run(args, context).await,
         Command::Completion(args) => completion::run(args, context),
+        Command::Renamed(command) => renamed::run(command, project, context).await,
         Command::Bridge(_) => Err(unsupported::refuse("bridge")),
         Command::Commit(_) => Err(unsupported::refuse("commit")),
         Command::Publish(_) => Err(unsupported::refuse("publish")),

@@ -200,7 +200,7 @@ impl From<ClientError> for CliError {
                 "start one with `muster agent install`, or use `muster up`, which starts one",
             ),
             ClientError::Denied { .. } => Self::user(message).hint(
-                "use `sudo`, or run `sudo muster operator create NAME` to get access without it",
+                "use `sudo`, or run `sudo muster access invite NAME` to get access without it",
             ),
             ClientError::TimedOut { .. } => Self::cluster(message)
                 .hint("check `muster ls` and the agent's log; the request may still be processed"),

@@ -12,16 +12,15 @@ const EXAMPLES: &str = include_str!("help/examples.txt");
 const COMMON_COMMANDS: &str = "up ps logs exec rollback down dashboard doctor";
 
 /// All other commands.
-const COMMAND_GROUPS: [(&str, &str); 9] = [
-    ("Apps", "ls plan check config watch adopt create apply deploy"),
+const COMMAND_GROUPS: [(&str, &str); 8] = [
+    ("Apps", "ls plan check config configs secret watch adopt create apply git"),
     ("Services", "start stop restart scale autoscale pause unpause kill rm wait"),
-    ("Updates", "history diff rollout build pull push images image registry"),
+    ("Updates", "history diff rollout build pull push image"),
     ("Containers", "run job attach cp forward port"),
-    ("Data", "volumes volume backup restore secret configs export migrate"),
-    ("Monitoring", "top stats events notify log-sink audit"),
-    ("Hosts", "host nodes node init join token leave upgrade agent"),
-    ("Cluster", "ingress network project operator context ca cluster"),
-    ("Other", "version completion"),
+    ("Data", "volume backup restore"),
+    ("Monitoring", "top stats events alert"),
+    ("Cluster", "host cluster ingress network access context agent"),
+    ("Other", "export migrate version completion"),
 ];
 
 /// Returns the examples of a command such as `volume mv`: a comment and a command line for each.

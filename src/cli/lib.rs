@@ -14,6 +14,7 @@ mod args;
 mod build;
 mod command;
 mod deprecated;
+mod renamed;
 mod state;
 
 use clap::Parser;

@@ -83,7 +83,7 @@ impl EngineError {
                 format!("{self}: {detail}")
             }
             Self::Denied { registry, .. } => {
-                format!("{self}; run `muster registry login {registry}`")
+                format!("{self}; run `muster image registry login {registry}`")
             }
             Self::Unreachable { .. }
             | Self::NoImage { .. }

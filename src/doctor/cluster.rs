@@ -16,7 +16,7 @@ pub fn judge_versions(nodes: &[Node]) -> Finding {
     }
     let all = builds.iter().map(|(build, hosts)| format!("{build} on {}", hosts.join(", ")));
     let found = format!("the muster versions differ: {}", all.collect::<Vec<_>>().join("; "));
-    Finding::warning("versions", found, "run `muster upgrade`")
+    Finding::warning("versions", found, "run `muster cluster upgrade`")
 }
 
 /// Reports the version of the command line, with a warning if there are agents and none of them has it.
@@ -27,7 +27,8 @@ pub fn check_client(own: &Version, agents: &[Version]) -> Finding {
     }
     let theirs: BTreeSet<String> = agents.iter().map(Version::to_string).collect();
     let theirs = Vec::from_iter(theirs).join(", ");
-    let remedy = "use the same binary as the agents, or run `muster upgrade` with the newer one";
+    let remedy =
+        "use the same binary as the agents, or run `muster cluster upgrade` with the newer one";
     Finding::warning("client", format!("{found}, but the agents run {theirs}"), remedy)
 }
 

@@ -65,7 +65,7 @@ fn unresponsive(host: &HostPaths) -> Option<Finding> {
             "hosts",
             format!("`{host}` at {address} is dead: {error}"),
             format!(
-                "start the host or its agent; if it is gone for good, remove it with `muster node \
+                "start the host or its agent; if it is gone for good, remove it with `muster host \
                  rm {host}`"
             ),
         ),

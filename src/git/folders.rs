@@ -62,7 +62,7 @@ pub fn problem(followed: &TrackedApp) -> Option<String> {
     Some(format!(
         "commit {commit} runs without the changes to `{places}`: a folder that is mounted without `:ro` is a \
          volume, which only the first commit fills\n  hint: if the service only reads it, add `:ro`, and approve that commit; otherwise, \
-         copy the files with `muster cp`, and run `muster deploy approve {app} {commit}`"
+         copy the files with `muster cp`, and run `muster git approve {app} {commit}`"
     ))
 }
 

@@ -108,7 +108,7 @@ pub fn assign(
         } else if neighbors.running.contains(app) && !ours.contains(app) && !take_over.contains(app)
         {
             format!(
-                "app `{app}` is running, but not from this repository\n  hint: run `muster deploy \
+                "app `{app}` is running, but not from this repository\n  hint: run `muster git \
                  git --all` again to take it over, or set another `name`"
             )
         } else {

@@ -405,7 +405,7 @@ pub fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
     let found = (!app.as_str().contains('.')).then(|| current(state, app)).flatten();
     found.ok_or_else(|| {
         let error = ApiError::user(format!("app `{app}` does not follow a Git branch"));
-        let error = error.hint("run `muster deploy ls` to see the apps that do");
+        let error = error.hint("run `muster git ls` to see the apps that do");
         ApiError { kind: ErrorKind::NotFound, ..error }
     })
 }
@@ -422,7 +422,7 @@ pub fn check_removable(state: &State, app: &AppName) -> Result<(), ApiError> {
     }
     Err(ApiError::user(format!("app `{app}` is followed with all folders of its repository")).hint(
         format!(
-            "delete `{}` there, or stop following them with `muster deploy rm {url}`",
+            "delete `{}` there, or stop following them with `muster git rm {url}`",
             project.path
         ),
     ))

@@ -105,7 +105,7 @@ fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
 pub fn failure(app: &AppName, commit: &str, mut error: ApiError, old: Option<String>) -> Failure {
     let needs_approval = error.kind == ErrorKind::Conflict;
     if needs_approval {
-        let command = format!("muster deploy approve {app} {}", short_commit(commit));
+        let command = format!("muster git approve {app} {}", short_commit(commit));
         error = error.hint(format!("if this is intended, run `{command}`; no data is deleted"));
     }
     Failure { commit: commit.to_owned(), reason: reason(&error, old), needs_approval }
@@ -178,7 +178,7 @@ pub fn approvable(followed: &TrackedApp, commit: &str) -> Result<String, ApiErro
         }
         None => format!("no commit of app `{app}` is waiting for approval"),
     };
-    let hint = Some(format!("check with `muster deploy status {app}`"));
+    let hint = Some(format!("check with `muster git status {app}`"));
     Err(ApiError { kind: ErrorKind::Conflict, message, hint })
 }
 

@@ -187,10 +187,10 @@ impl Problem {
             }
             Self::TwoSources { .. } => "stop the one that you do not want to migrate",
             Self::FollowsGit { app } => {
-                &format!("run `muster deploy rm {app}` first; the app keeps running")
+                &format!("run `muster git rm {app}` first; the app keeps running")
             }
             Self::SilentHost { .. } => {
-                "try again when it is back, or remove it with `muster node rm`"
+                "try again when it is back, or remove it with `muster host forget`"
             }
             Self::OneOff { .. } => "wait until it has ended, or stop it",
             Self::NotExported { .. } => {

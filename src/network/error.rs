@@ -128,13 +128,13 @@ impl NetworkError {
                 Some("install your distribution's `nftables` (and `iproute2`) package")
             }
             Self::Overlap { .. } => Some(
-                "choose another pool for the cluster with `muster init --pool`, or remove that \
+                "choose another pool for the cluster with `muster cluster init --pool`, or remove that \
                  route",
             ),
             Self::NoTun { .. } => Some(
                 "load the kernel module `tun` (for a container: pass /dev/net/tun to it); if all \
                  hosts are on one trusted layer-2 network, you can also create the cluster with \
-                 `muster init --overlay direct`",
+                 `muster cluster init --overlay direct`",
             ),
             Self::NextHop { .. } => Some(
                 "connect all hosts to one layer-2 network with IPv4 addresses, as the `direct` \

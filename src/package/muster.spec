@@ -1,4 +1,4 @@
-# Packs files that package.sh has built. The binary stays as it is, because `muster upgrade` compares checksums.
+# Packs files that package.sh has built. The binary stays as it is, because `muster cluster upgrade` compares checksums.
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none

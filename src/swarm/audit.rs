@@ -34,7 +34,7 @@ pub struct Mutation {
     pub who: String,
     /// Source of the request: an address, or `socket`.
     pub from: String,
-    /// The operation, such as `token create`.
+    /// The operation, such as `access token create`.
     pub what: String,
     /// The state before: a hash or an id.
     #[serde(default)]

@@ -106,7 +106,7 @@ impl IdentityError {
             }
             Self::Newer { .. } => "start the newer muster version on this host",
             Self::Exists { .. } => {
-                "the host already belongs to a cluster; run `muster nodes` to see its hosts"
+                "the host already belongs to a cluster; run `muster host ls` to see its hosts"
             }
             Self::Crypto(_) => return None,
         };

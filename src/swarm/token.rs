@@ -40,8 +40,8 @@ impl TokenError {
     /// Returns a hint for users.
     pub fn hint(&self) -> &'static str {
         match self {
-            Self::NotAToken => "create a token with `muster token create` on a cluster host",
-            Self::Mistyped => "copy the whole line that `muster token create` printed",
+            Self::NotAToken => "create a token with `muster access token create` on a cluster host",
+            Self::Mistyped => "copy the whole line that `muster access token create` printed",
             Self::Newer(_) => "install the muster version that the other hosts use",
         }
     }

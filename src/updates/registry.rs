@@ -42,7 +42,7 @@ pub enum RegistryError {
         cause: String,
     },
     /// It wants a login, or another one.
-    #[error("registry `{0}` denied access; run `muster registry login {0}`")]
+    #[error("registry `{0}` denied access; run `muster image registry login {0}`")]
     Denied(String),
     /// It has had too many requests.
     #[error("registry `{0}` asked for a pause of {pause}", pause = muster_views::format_age(.1.as_secs()))]

@@ -33,7 +33,7 @@ pub fn notes(view: &ClusterView<'_>, app: &AppName) -> Vec<Advice> {
         message: format!(
             "containers of `{app}` reach the internet, but not the LAN or the hosts{effect}"
         ),
-        hint: Some(format!("to allow that, run `muster project limit {app} --egress any`")),
+        hint: Some(format!("to allow that, run `muster access limit {app} --egress any`")),
     }];
     let deployments = running.into_iter().flat_map(|revision| revision.all_deployments());
     for (service, deployment) in deployments {
@@ -56,14 +56,14 @@ pub fn findings(view: &ClusterView<'_>, shared: &BTreeSet<AppName>) -> Vec<Findi
     let open = undecided.map(|app| {
         let found = format!("members of project `{app}` reach the LAN and the hosts");
         let remedy =
-            format!("run `muster project limit {app} --egress internet`, or `any` to keep this");
+            format!("run `muster access limit {app} --egress internet`, or `any` to keep this");
         Finding::warning("egress", found, remedy)
     });
     let is_needed = view.plans.keys().any(|app| is_restricted(view, app))
         || shared.iter().any(|app| project_egress(view.state, app) == Some(Egress::Internet));
     let older = older_hosts(view).filter(|_| is_needed).map(|host| {
         let found = "its agent is too old to keep restricted containers away from the LAN";
-        Finding::warning("egress", found, "run `muster upgrade`").on(host)
+        Finding::warning("egress", found, "run `muster cluster upgrade`").on(host)
     });
     open.chain(older).collect()
 }

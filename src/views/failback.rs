@@ -123,7 +123,7 @@ pub fn advice(view: &ClusterView<'_>, requested: &SealedRevision, now: WallSecon
                 message: format!(
                     "service `{service}` prefers `{name}`, but no single host has that name"
                 ),
-                hint: Some(did_you_mean(name, known, "run `muster nodes` to see all hosts")),
+                hint: Some(did_you_mean(name, known, "run `muster host ls` to see all hosts")),
             });
             continue;
         }

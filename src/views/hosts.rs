@@ -63,7 +63,7 @@ fn apply_change(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> 
 /// Returns the hint for an unknown host.
 pub fn unknown_host_hint(view: &ClusterView<'_>, host: &str) -> String {
     let known = view.hosts.values().map(|host| host.facts.name.as_str());
-    did_you_mean(host, known, "run `muster nodes` to see all hosts")
+    did_you_mean(host, known, "run `muster host ls` to see all hosts")
 }
 
 /// Returns a host by its name or id.
@@ -77,7 +77,7 @@ pub fn find<'v, 'a>(
     match (found.next(), found.next()) {
         (Some((id, view)), None) => Ok((*id, view)),
         (Some(_), Some(_)) => Err(ApiError::user(format!("multiple hosts are named `{host}`"))
-            .hint("use the host's id, which `muster nodes --json` shows")),
+            .hint("use the host's id, which `muster host ls --json` shows")),
         (None, _) => Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no host `{host}` in this cluster"),

@@ -43,7 +43,7 @@ pub(super) fn annotate(
         let (host, _) = successor(view, subject, source, None)?;
         let (host, volume) = (view.host_name(host), group.name());
         let promote =
-            format!("`muster volume promote {volume}` fails over to the copy on `{host}`");
+            format!("`muster volume failover {volume}` fails over to the copy on `{host}`");
         Some(match automatic_successor(view, subject, source) {
             _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),

@@ -140,7 +140,7 @@ pub fn plan(
         let problem = match measured.get(&shown.host) {
             None if set.is_active || !shown.done => Some(advise(
                 "its host is not responding".to_owned(),
-                "run `muster nodes`; the settings apply once it is back",
+                "run `muster host ls`; the settings apply once it is back",
             )),
             Some(_) if set.is_active && set.rules.is_some() => {
                 add_copies((view, survey, set), measured, now, &mut shown, &mut plan.disks).err()

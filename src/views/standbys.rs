@@ -115,7 +115,7 @@ pub(super) fn annotate_standbys(
                     {
                         "; a failover needs the witness, so check `muster doctor`".to_owned()
                     }
-                    None => format!("; `muster volume promote {name}` fails over to {copy}"),
+                    None => format!("; `muster volume failover {name}` fails over to {copy}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);
             } else if let Some(takeover) =

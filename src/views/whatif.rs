@@ -51,7 +51,7 @@ pub fn of_all(view: &ClusterView<'_>, now: WallSeconds) -> Result<Vec<Prediction
         return Err(ApiError::user(format!(
             "cannot predict failures of more than {HOSTS_MAX} hosts at once"
         ))
-        .hint("run `muster node whatif HOST`"));
+        .hint("run `muster host whatif HOST`"));
     }
     let live = view.hosts.iter().filter(|(_, host)| host.liveness != Liveness::Dead);
     let mut all: Vec<_> = live.map(|(id, _)| predict(view, id, now)).collect();
@@ -65,7 +65,7 @@ pub fn findings(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Finding> {
         let (host, found) = (&prediction.host, format!("if it fails: {}", prediction.summary));
         match prediction.recovers() {
             true => Finding::ok("whatif", found).on(host),
-            false => Finding::warning("whatif", found, format!("run `muster node whatif {host}`"))
+            false => Finding::warning("whatif", found, format!("run `muster host whatif {host}`"))
                 .on(host),
         }
     };

@@ -46,7 +46,7 @@ impl<'a> VolumeMove<'a> {
         };
         let to = find(host).ok_or_else(|| {
             let known = nodes.iter().map(|node| node.name.as_str());
-            let hint = did_you_mean(host, known, "run `muster nodes` to see all hosts");
+            let hint = did_you_mean(host, known, "run `muster host ls` to see all hosts");
             refusal(format!("there is no host `{host}`"), hint)
         })?;
         let MovePlan { revision, apps, from, .. } = plan(api, volume, &before).await?;

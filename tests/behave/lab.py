@@ -142,10 +142,10 @@ class Lab:
             self.start(host, "agent", self.muster, "agent")
             wait_for(f"the agent of {host} answers", 30, lambda: self.agent_answers(host))  # noqa: B023
         first, *others = MUSTER_HOSTS
-        self.run(first, self.muster, "init").success("muster init")
+        self.run(first, self.muster, "init").success("muster cluster init")
         for host in others:
-            token = self.run(first, self.muster, "token", "create").success("muster token create")
-            self.run(host, self.muster, "join", token).success("muster join")
+            token = self.run(first, self.muster, "token", "create").success("muster access token create")
+            self.run(host, self.muster, "join", token).success("muster cluster join")
         wait_for("all hosts are members", 30, lambda: self.n_alive() == len(MUSTER_HOSTS))
 
     def agent_answers(self, host: str) -> bool:

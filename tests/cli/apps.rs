@@ -121,12 +121,12 @@ move     shop/web/1   alpha   its host is gone or drained
     check(&cluster.run("nodes -q"), 0, "alpha\nbeta\n", "");
     let unknown = "\
 error: no host `gamma` in this cluster
-  hint: run `muster nodes` to see all hosts
+  hint: run `muster host ls` to see all hosts
 ";
     check(&cluster.run("node rm gamma"), 1, "", unknown);
     let removed = format!(
         "{plan}removed host `beta`; stored on 2 of 2 live hosts\n\
-         if someone may have copied its keys, run `muster ca rotate` to invalidate them\n"
+         if someone may have copied its keys, run `muster cluster ca rotate` to invalidate them\n"
     );
     check(&cluster.run("node rm beta --force"), 0, "", &removed);
 }
@@ -439,7 +439,7 @@ fn conflict_is_a_user_error_and_cluster_failure_exits_with_3() {
     cluster.agent.state().in_cluster = false;
     let message = "\
 error: this host does not belong to a cluster
-  hint: create a cluster with `muster init`, or join one with `muster join TOKEN`
+  hint: create a cluster with `muster cluster init`, or join one with `muster cluster join TOKEN`
 ";
     check(&cluster.run("up"), 1, "", message);
 }
@@ -450,13 +450,13 @@ fn init_and_join_form_a_cluster() {
     cluster.agent.state().in_cluster = false;
     let expected = "\
 created a cluster with this host: host `alpha` at 192.0.2.1:7400, cluster `fake` of 3 live hosts
-to add a host, run `muster token create` here and `muster join TOKEN` there
+to add a host, run `muster access token create` here and `muster cluster join TOKEN` there
 ";
     check(&cluster.run("init --label disk=ssd"), 0, "", expected);
     let again = "error: this host already belongs to cluster `fake`\n";
     check(&cluster.run("init"), 1, "", again);
     let token = "\
-valid for one host, for 1h; on that host, run `muster agent install`, then `muster join TOKEN`
+valid for one host, for 1h; on that host, run `muster agent install`, then `muster cluster join TOKEN`
 ";
     check(&cluster.run("token create --ttl 1h"), 0, "good-token\n", token);
     assert_eq!(cluster.json("token create --json")["ttl_seconds"], 900);
@@ -467,7 +467,7 @@ valid for one host, for 1h; on that host, run `muster agent install`, then `must
     cluster.agent.state().in_cluster = false;
     let refused = "\
 error: the token is unknown or was used
-  hint: make another one with `muster token create`
+  hint: make another one with `muster access token create`
 ";
     check(&cluster.run("join bad-token"), 1, "", refused);
     let joined = "joined: host `alpha` at 192.0.2.1:7400, cluster `fake` of 3 live hosts\n";

@@ -374,13 +374,13 @@ fn host_leaves_its_own_cluster_and_joins_another() {
         two.succeeds("up --no-monitor");
         let token = one.token("token create");
         let join = format!("join {token} --name two");
-        two.refuses(&join, "to join another cluster, run `muster leave` first");
+        two.refuses(&join, "to join another cluster, run `muster cluster leave` first");
         two.refuses("leave", "app `shop` is still running on this host");
         two.run("leave --force").assert_exit(0, "removed the containers of app `shop`");
         assert!(two.engine.with(|engine| engine.containers().unwrap()).is_empty());
         two.succeeds(&join);
         wait_until("one cluster", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
         assert_eq!(two.run("ls -q").stdout, "");
-        two.refuses("leave", "run `muster node rm two` on another host");
+        two.refuses("leave", "run `muster host forget two` on another host");
     });
 }

@@ -1,4 +1,4 @@
-//! `muster deploy`, with real agents, a fake engine and local repositories.
+//! `muster git`, with real agents, a fake engine and local repositories.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

@@ -1,4 +1,4 @@
-//! `muster deploy git --all` and webhooks, with real agents, a fake engine and local repositories.
+//! `muster git add --all` and webhooks, with real agents, a fake engine and local repositories.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -124,7 +124,7 @@ fn folders_wait_for_their_own_approvals_and_another_host_takes_over() {
         repository.commit("blog/compose.yaml", &version(1));
         repository.commit("wiki/compose.yaml", &version(1));
         let follow = format!("deploy git {} --all --approve --every 5s", repository.path());
-        one.run(&follow).assert_exit(0, "muster deploy approve wiki");
+        one.run(&follow).assert_exit(0, "muster git approve wiki");
         one.succeeds("deploy approve blog -y");
         assert_eq!(one.run("ls -q").stdout, "blog\n");
         let commit = repository.commit("wiki/compose.yaml", &version(2));

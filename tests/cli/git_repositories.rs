@@ -1,4 +1,4 @@
-//! `muster deploy git` with the repositories and servers that people have, with real agents and a fake engine.
+//! `muster git add` with the repositories and servers that people have, with real agents and a fake engine.
 
 use std::fs;
 

@@ -68,7 +68,7 @@ fn no_op_is_reported_and_unknown_host_is_an_error() {
     check(&cluster.run("node drain gamma"), 0, "", "host `gamma` is drained already\n");
     let unknown = "\
 error: no host `delta` in this cluster
-  hint: run `muster nodes` to see all hosts
+  hint: run `muster host ls` to see all hosts
 ";
     check(&cluster.run("node activate delta"), 1, "", unknown);
     assert_eq!(cluster.run("node drain").code, 2);
@@ -80,10 +80,10 @@ fn drain_timeout_says_how_to_check_progress() {
     let ended = cluster.exits("node drain beta --timeout 0", 3);
     let end = "\
 error: 2 replicas on `beta` did not move within [TIME] s
-  hint: the drain continues in the background; check with `muster nodes` how many replicas remain on `beta`
+  hint: the drain continues in the background; check with `muster host ls` how many replicas remain on `beta`
 ";
     assert!(ended.stderr.ends_with(end), "{}", ended.stderr);
-    cluster.run("node drain beta --detach").assert_exit(0, "check with `muster nodes`");
+    cluster.run("node drain beta --detach").assert_exit(0, "check with `muster host ls`");
 }
 
 #[test]
@@ -271,7 +271,7 @@ CA 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 #[test]
 fn provider_is_set_changed_shown_and_removed() {
     let cluster = Cluster::running(SHOP);
-    let none = "no host provider is configured; set one with `muster node provider set PROGRAM`\n";
+    let none = "no host provider is configured; set one with `muster host provider set PROGRAM`\n";
     check(&cluster.run("node provider"), 0, "", none);
     let message = "`/etc/muster/provider` adds hosts, 1 to 8 of them\n";
     check(&cluster.run("node provider set /etc/muster/provider --min 1 --max 8"), 0, "", message);

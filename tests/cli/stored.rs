@@ -51,7 +51,7 @@ db_password   12B    shop   2027-01-15T08:00:00Z   2027-01-15T08:00:00Z   team=a
 #[test]
 fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     let mut cluster = Cluster::new("services:\n  web: {image: \"ghcr.io/me/web:1\"}\n");
-    let none = "no logins; add one with `muster registry login REGISTRY`\n";
+    let none = "no logins; add one with `muster image registry login REGISTRY`\n";
     assert_eq!(cluster.run("registry ls").stderr, none);
     let login = "registry login -u me --password-stdin https://registry.example:5000/v2/";
     let stored = "the login for `registry.example:5000` is stored on 2 of 3 hosts\n";

@@ -1,4 +1,4 @@
-//! Versions and commits in `muster version`, `muster nodes` and `muster doctor`.
+//! Versions and commits in `muster version`, `muster host ls` and `muster doctor`.
 
 use std::process::Command;
 

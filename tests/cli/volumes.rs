@@ -173,7 +173,7 @@ fn only_the_first_up_with_data_says_what_is_unprotected() {
     let cluster = Cluster::new(FILE);
     cluster.agent.state().protection_plans = off();
     let line = "note: `shop` has data, but no backup (`muster backup set`), no standby copy \
-                (`muster volume protect`), no alert channel (`muster notify add`)\n";
+                (`muster volume protect`), no alert channel (`muster alert add`)\n";
     let first = cluster.succeeds("up");
     assert!(first.stderr.ends_with(line), "{first:?}");
     assert!(cluster.agent.state().protected.iter().all(|request| request.change.dry_run));

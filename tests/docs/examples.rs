@@ -116,7 +116,7 @@ fn parser_accepts_every_command_in_an_example() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// In the text, arguments may be missing: `muster node rm` names the command.
+/// In the text, arguments may be missing: `muster host forget` names the command.
 #[test]
 fn mentioned_commands_and_options_exist() {
     let mut wrong = Vec::new();
@@ -189,7 +189,7 @@ fn commands_are_extracted_from_shell_lines() {
         let found: Vec<String> = commands(line).iter().map(|words| words.join(" ")).collect();
         assert_eq!(found, expected, "{line}");
     };
-    check("host1$ sudo muster init    # on the first host", &["muster init"]);
+    check("host1$ sudo muster cluster init    # on the first host", &["muster cluster init"]);
     check("muster up && muster logs -f | less", &["muster up", "muster logs -f"]);
     check("ssh HOST muster cluster backup - >a.age", &["muster cluster backup -"]);
     check("A=b muster run web sh -c 'ls /srv'", &["muster run web sh -c ls /srv"]);

@@ -89,15 +89,15 @@ make_cluster() {
   local host token
   title "A cluster: one command on the first host, one on each other"
   for host in "${HOSTS[@]}"; do start_agent_at "$host"; done
-  type_in h1 muster init
+  type_in h1 muster cluster init
   for host in h2 h3; do
-    printf '%s%s$%s %s\n' "$BOLD" h1 "$PLAIN" "muster token create"
-    token=$(on h1 muster token create)
+    printf '%s%s$%s %s\n' "$BOLD" h1 "$PLAIN" "muster access token create"
+    token=$(on h1 muster access token create)
     echo "$token"
-    type_in "$host" muster join "$token"
+    type_in "$host" muster cluster join "$token"
   done
   await 20 hosts_alive h1 3 || fail "not all hosts are members after 20 s"
-  type_in h1 muster nodes
+  type_in h1 muster host ls
 }
 
 run_example() {
@@ -156,7 +156,7 @@ lose_host() {
   note "after $(seconds_of $(($(now_ms) - began))) s three replicas of web run again, on ${REST[*]}"
   await 60 settled "${REST[0]}" || fail "the app is not healthy again after 60 s"
   note "after $(seconds_of $(($(now_ms) - began))) s all of them are healthy"
-  type_in "${REST[0]}" muster nodes
+  type_in "${REST[0]}" muster host ls
   type_in "${REST[0]}" muster ps
   note "visitors: $(visitors_said)"
 }
@@ -168,7 +168,7 @@ return_host() {
   await 60 hosts_alive "${REST[0]}" 3 || fail "$VICTIM is not a member again after 60 s"
   await 60 web_replicas 3 "${HOSTS[@]}" || fail "there are not exactly three replicas of web"
   await 60 settled "${REST[0]}" || fail "the app is not healthy after 60 s"
-  type_in "${REST[0]}" muster nodes
+  type_in "${REST[0]}" muster host ls
   type_in "${REST[0]}" muster ps
   await 15 page_answers "$VICTIM" || fail "the page does not answer through $VICTIM"
   type_in outside curl -sS "http://$(lab addr "$VICTIM"):8080/"

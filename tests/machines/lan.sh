@@ -130,12 +130,12 @@ try_lan() {
   # Another hash makes it a new version.
   echo | cat "$WORK/muster" - | install /dev/stdin "$WORK/newer"
   step "no request to the floating address fails during an upgrade" \
-    holds_during answers_on_floating_address mentions '3 hosts changed' muster upgrade --program "$WORK/newer"
+    holds_during answers_on_floating_address mentions '3 hosts changed' muster cluster upgrade --program "$WORK/newer"
   print_requests
   check_lan "after the upgrade"
 
   step "no request to it fails while all hosts reboot" \
-    holds_during answers_on_floating_address muster node reboot --all --yes
+    holds_during answers_on_floating_address muster host reboot --all --yes
   print_requests
   check_lan "after the reboots"
   start_guest

@@ -25,7 +25,7 @@ try_pair() {
   step "m1 boots" machines boot 1
   check "its folder names the new host" mentions moved-to-m2 on 1 readlink notes/data
   step "it gets a copy" muster volume protect --timeout 3m
-  check "whatif predicts a takeover" mentions 'to `m1`, after' muster node whatif m2
+  check "whatif predicts a takeover" mentions 'to `m1`, after' muster host whatif m2
   step "m2 loses its power" machines kill 2
   check "m1 takes over" has_notes 1 'late stopped'
   step "m2 boots" machines boot 2

@@ -253,7 +253,7 @@ try_firewall() {
 
 try_unit() {
   step "a program for alerts has a home folder, and sees /tmp" \
-    on 1 muster notify add own --command /usr/local/bin/notify
+    on 1 muster alert add own --command /usr/local/bin/notify
   step "it has run" mentions shared notifications
   # ExecStartPre runs between the two agents, and fails the restart if the request does.
   step "names resolve while the agent restarts" on 1 'set -e
@@ -305,8 +305,8 @@ try_shutdown() {
 try_reboot() {
   boot_ids >"$WORK/boots"
   step "an update on m2 needs a reboot" on 2 touch /run/reboot-required
-  check "nodes shows it" mentions 'reboot required' muster nodes
-  step "node reboot --all" muster node reboot --all --yes
+  check "nodes shows it" mentions 'reboot required' muster host ls
+  step "node reboot --all" muster host reboot --all --yes
   step "every machine has rebooted" prints 3 grep -cvFf "$WORK/boots" <(boot_ids)
   check_site "after rebooting all" 1 2 3
 }

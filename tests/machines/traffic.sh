@@ -68,7 +68,7 @@ replace_agents() { # COMMAND
 }
 
 # `upgrade` compares binaries, so one more byte makes a new version.
-upgrade_agents() { echo >>"$WORK/muster" && muster upgrade; }
+upgrade_agents() { echo >>"$WORK/muster" && muster cluster upgrade; }
 
 datapath_pids() { on 1 pgrep -x muster-datapath && on 2 pgrep -x muster-datapath; }
 
@@ -84,7 +84,7 @@ check_restarts() {
   before=$(datapath_pids)
   address=$(muster ps -p echo --json |
     python3 -c 'import json, sys; print(json.load(sys.stdin)["services"][1]["addresses"]["default"])')
-  check_pause "while the agents keep running" server on 1 'for n in $(seq 20); do muster nodes; done'
+  check_pause "while the agents keep running" server on 1 'for n in $(seq 20); do muster host ls; done'
   check_pause "while the agents restart" server replace_agents 'systemctl restart muster'
   # An agent that crashes leaves no interim resolver.
   check_pause "while the agents crash" "$address" replace_agents 'systemctl kill --kill-whom=main -s KILL muster'

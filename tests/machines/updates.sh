@@ -143,9 +143,9 @@ check_git() {
   local n
   for n in 1 2; do step "m$n has Git" install_git "$n"; done
   for n in blog docs; do step "the repository has the app $n" commit "$n" one; done
-  step "deploy git --all" muster deploy git "$APPS" --all --every 1h --ssh-key "$(laptop printenv HOME)/.ssh/id_ed25519"
+  step "deploy git --all" muster git add "$APPS" --all --every 1h --ssh-key "$(laptop printenv HOME)/.ssh/id_ed25519"
   for n in blog docs; do step "$n runs" has_text "$n" one; done
-  step "deploy webhook create" muster deploy webhook create "$APPS"
+  step "deploy webhook create" muster git webhook create "$APPS"
   cp "$WORK/log" "$WORK/hook"
   step "a commit changes blog" commit blog two
   check "m1 listens for the webhook" on 1 'ss -Hltn sport 7402 | grep .'
@@ -155,7 +155,7 @@ check_git() {
 
 check_secrets() {
   local n text='${STORED} ${DB_PASSWORD}'
-  step "token create" on 1 'muster token create -p api >token'
+  step "token create" on 1 'muster access token create -p api >token'
   on 1 cat token >"$WORK/token"
   step "secret create" muster secret create --variable -p api STORED <<<stored-horse
   install -D "$SOPS_FILES/key.txt" "$WORK/ci/.config/sops/age/keys.txt"
@@ -166,8 +166,8 @@ check_secrets() {
   step "the token deploys a change" ci "new $text" up -p api
   step "history hides them" hides_passwords TEXT muster history -p api
   for n in 1 2; do step "the journal of m$n hides them" hides_passwords api on "$n" journalctl -u muster; done
-  step "the audit log has no refusal" fails mentions refused muster audit
-  step "token rm" muster token rm api-ci
+  step "the audit log has no refusal" fails mentions refused muster access audit
+  step "token rm" muster access token rm api-ci
   check "the token is refused" fails_with revoked ci "$text" ps -p api
 }
 

@@ -138,7 +138,7 @@ pub(crate) fn two_hosts(run: &mut Run) {
     run.world.isolate(from);
     run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(run.world.host_of("notes"), Some(from), "nobody can take over");
-    expect_reason(run, from, "muster node rm --force");
+    expect_reason(run, from, "muster host forget --force");
     run.world.power_off(from);
     let id = run.world.hosts[from].id.clone();
     run.world.event(1 - from, Event::Removed(id));

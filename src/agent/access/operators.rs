@@ -80,7 +80,7 @@ pub(super) fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
 
 fn name_taken(name: &str, id: &HostId) -> ApiError {
     ApiError::user(format!("there is already an operator `{name}` (id {id})")).hint(format!(
-        "choose another name, or remove that operator with `muster operator rm {name}`"
+        "choose another name, or remove that operator with `muster access rm {name}`"
     ))
 }
 
@@ -232,7 +232,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
             hint: Some(did_you_mean(
                 wanted,
                 operators.values().map(|(_, operator)| operator.name.as_str()),
-                "run `muster operator ls` to see all operators",
+                "run `muster access ls` to see all operators",
             )),
         }),
         several => {

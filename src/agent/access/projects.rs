@@ -54,7 +54,7 @@ impl Projects for Agent {
         let mut project = found.ok_or_else(|| ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no project `{app}` in this cluster"),
-            hint: Some("run `muster project ls` to see all projects".to_owned()),
+            hint: Some("run `muster access apps` to see all projects".to_owned()),
         })?;
         let sizes = self.measure_volumes(&cluster).await?;
         project.usage.volume_size = Some(sizes.get(app).copied().unwrap_or(0));
@@ -217,7 +217,7 @@ async fn noting_new(
     let note = move |core: &Core| {
         find(core.state(), &app).is_none().then(|| {
             let all = select(core.state(), |_| true);
-            let otherwise = "run `muster project ls` to see all projects";
+            let otherwise = "run `muster access apps` to see all projects";
             let hint = did_you_mean(app.as_str(), all.keys().map(AppName::as_str), otherwise);
             Advice {
                 message: format!("project `{app}` is new, and has no app yet"),
@@ -300,7 +300,7 @@ fn check_role(
     let members = find_or_default(state, app).members;
     let is_new = !members.contains_key(name);
     if role.is_none() && is_new {
-        let otherwise = format!("run `muster project show {app}` to see its members");
+        let otherwise = format!("run `muster access show {app}` to see its members");
         return Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("`{name}` has no role in project `{app}`"),
@@ -312,9 +312,9 @@ fn check_role(
     }
     if is_new && members.len() >= MEMBERS_MAX {
         return Err(ApiError::user(format!("project `{app}` already has {MEMBERS_MAX} members"))
-            .hint("revoke a role with `muster project revoke`"));
+            .hint("revoke a role with `muster access revoke`"));
     }
-    let invite = format!("invite the person with `muster operator create {name} --role member`");
+    let invite = format!("invite the person with `muster access invite {name} --role member`");
     match state
         .operators()
         .values()
@@ -326,7 +326,7 @@ fn check_role(
             "`{name}` has the role `{role}` in the whole cluster; only members have roles in \
              projects"
         ))
-        .hint(format!("run `muster operator rm {name}`, then {invite}"))),
+        .hint(format!("run `muster access rm {name}`, then {invite}"))),
         None if has_account(state, name) => Ok(Vec::new()),
         None => {
             let message = format!("no member `{name}` has accepted an invitation yet");

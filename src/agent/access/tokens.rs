@@ -62,7 +62,7 @@ impl IssuedTokens for Agent {
         // Checked first, so that a secret that was sent by mistake stays out of the audit log.
         if !Token::is_id(id) {
             return Err(ApiError::user("invalid token id")
-                .hint("use an id from `muster token ls`, or pass the token to `muster token rm`"));
+                .hint("use an id from `muster access token ls`, or pass the token to `muster access token rm`"));
         }
         cluster.await_members().await;
         let request = calls::RevokeToken(id.to_owned());
@@ -199,14 +199,14 @@ fn revoked_token(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError
         return Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no token `{id}` in this cluster"),
-            hint: Some("run `muster token ls` to list the valid tokens".to_owned()),
+            hint: Some("run `muster access token ls` to list the valid tokens".to_owned()),
         });
     }
     let hosts: Vec<_> =
         silent.iter().map(|host| format!("`{}` ({})", host.host, host.reason)).collect();
     let message = format!("token `{id}` was not revoked; it may be on {}", hosts.join(" or "));
     Err(ApiError::cluster(message).hint(
-        "start or upgrade that host and try again, or invalidate all tokens with `muster ca rotate`",
+        "start or upgrade that host and try again, or invalidate all tokens with `muster cluster ca rotate`",
     ))
 }
 

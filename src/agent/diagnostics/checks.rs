@@ -100,7 +100,8 @@ impl Agent {
             findings.into_iter().map(move |finding| finding.on(&host))
         });
         let unchecked = silent.into_iter().map(|SilentHost { host, reason }| {
-            let remedy = "start its agent, or run `muster upgrade` if it runs an older version";
+            let remedy =
+                "start its agent, or run `muster cluster upgrade` if it runs an older version";
             Finding::warning("agent", format!("not checked: {reason}"), remedy).on(&host)
         });
         Ok(found.chain(unchecked).collect())
@@ -127,7 +128,7 @@ impl Agent {
         findings.extend(check_witness_mount(cluster).await);
         findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
-            let remedy = format!("run `muster node reboot {}`", cluster.settings.name);
+            let remedy = format!("run `muster host reboot {}`", cluster.settings.name);
             findings.push(Finding::warning("reboot", "installed updates need a reboot", remedy));
         }
         findings.extend(cluster.failures.all().into_iter().map(undelivered));

@@ -241,7 +241,7 @@ impl EffectHandlers {
                 if hosts.contains(&self.host) && !self.removed.send_replace(true) {
                     tracing::warn!(
                         "this host was removed from its cluster: its containers are being removed, \
-                         but volumes are kept; to join again as a new host, run `muster join TOKEN`"
+                         but volumes are kept; to join again as a new host, run `muster cluster join TOKEN`"
                     );
                 }
                 self.transport.set_refused(hosts);

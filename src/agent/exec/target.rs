@@ -32,7 +32,7 @@ impl ReplicaLocation {
 pub(super) fn unreachable_error(name: &str, replica: &ReplicaId) -> ApiError {
     let ReplicaId { service, index, .. } = replica;
     let message = format!("no response from host `{name}`, which runs `{service}/{index}`");
-    ApiError::cluster(message).hint("run `muster nodes` to see its state")
+    ApiError::cluster(message).hint("run `muster host ls` to see its state")
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,7 +209,7 @@ pub(super) fn on_host(
     replica: ReplicaId,
 ) -> Result<ReplicaLocation, ApiError> {
     let host = view.hosts.keys().find(|host| view.host_name(host) == name).ok_or_else(|| {
-        let hint = "run `muster nodes` to see all hosts";
+        let hint = "run `muster host ls` to see all hosts";
         not_found(format!("no host `{name}` in this cluster"), hint)
     })?;
     Ok(ReplicaLocation { replica, host: (*host).clone(), name: name.to_owned() })

@@ -1,4 +1,4 @@
-//! Downloads a commit into a temporary folder, and plans or applies it with `muster deploy checkout`. A separate
+//! Downloads a commit into a temporary folder, and plans or applies it with `muster git checkout`. A separate
 //! process can use the code of `muster up`, and keeps the memory for build contexts out of the agent.
 
 use std::fs::{self, Permissions};

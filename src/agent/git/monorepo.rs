@@ -113,7 +113,7 @@ impl Agent {
             )
             .await?;
         }
-        let hint = "use a URL from `muster deploy ls`, or the name of an app";
+        let hint = "use a URL from `muster git ls`, or the name of an app";
         stored.ok_or_else(|| {
             not_found("this repository is not followed with `--all`".to_owned(), hint)
         })

@@ -42,7 +42,7 @@ pub(super) async fn create(
     let known = |core: &Core| (records::polled(core.state()), Webhook::active(core.state()));
     let (polled, active) = cluster.core.query(known).await?;
     if polled.iter().all(|one| one.tracked.source.settings.url != url) {
-        let hint = "use a URL from `muster deploy ls`, or run `muster deploy git` first";
+        let hint = "use a URL from `muster git ls`, or run `muster git add` first";
         return Err(not_found("no app follows this repository".to_owned(), hint));
     }
     if port == 0 {
@@ -57,7 +57,7 @@ pub(super) async fn create(
     let stored = agent.write_stored(cluster, name, Some(&hook), is_new).await?;
     if !stored.changed {
         return Err(ApiError::user("the repository already has a webhook")
-            .hint("to get a new secret, remove it first with `muster deploy webhook rm URL`"));
+            .hint("to get a new secret, remove it first with `muster git webhook rm URL`"));
     }
     let secret = hook.secret.clone();
     Ok(NewWebhook {
@@ -74,7 +74,7 @@ pub(super) async fn remove(
 ) -> Result<StoredChanged, ApiError> {
     let removed = agent.remove_part(cluster, Webhook::stored_name(url)).await?;
     agent.remove_part(cluster, Push::stored_name(url)).await?;
-    let hint = "run `muster deploy webhook ls` to see all";
+    let hint = "run `muster git webhook ls` to see all";
     removed
         .changed
         .then_some(removed)

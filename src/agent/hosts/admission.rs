@@ -35,7 +35,7 @@ pub(crate) struct JoinResponse {
 ///
 /// # Errors
 ///
-/// The reason for rejecting it, for the user of `muster join`.
+/// The reason for rejecting it, for the user of `muster cluster join`.
 pub(crate) async fn admit(
     cluster: &Cluster,
     address: SocketAddr,
@@ -62,7 +62,7 @@ pub(crate) async fn admit(
     if removed {
         return Err(JoinRefused {
             message: format!("the key of this host ({host}) was removed from the cluster"),
-            hint: Some("join with a new key, which `muster join` creates".to_owned()),
+            hint: Some("join with a new key, which `muster cluster join` creates".to_owned()),
         });
     }
     if let Some(other) = namesake {

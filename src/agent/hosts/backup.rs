@@ -68,7 +68,7 @@ async fn restore(agent: &Agent, request: RestoreRequest) -> Result<Arc<Cluster>,
             backup.cluster, host.name, host.address
         );
         return Err(ApiError::user(message).hint(
-            "to add this host to it, run `muster token create` there; to restore an app, run \
+            "to add this host to it, run `muster access token create` there; to restore an app, run \
              `muster cluster restore FILE --app NAME` there; to replace the cluster, first stop \
              muster on its hosts",
         ));

@@ -164,9 +164,9 @@ fn is_alone(core: &Core) -> bool {
 fn already_member(cluster: &str, is_alone: bool) -> ApiError {
     let refusal = ApiError::user(format!("this host already belongs to cluster `{cluster}`"));
     refusal.hint(if is_alone {
-        "it is the only host there; to join another cluster, run `muster leave` first"
+        "it is the only host there; to join another cluster, run `muster cluster leave` first"
     } else {
-        "run `muster nodes` to see its hosts"
+        "run `muster host ls` to see its hosts"
     })
 }
 
@@ -175,7 +175,7 @@ fn check_leave(core: &Core, request: LeaveRequest) -> Result<Vec<AppName>, ApiEr
     if !is_alone(core) {
         let name = core.view().host_name(core.me());
         return Err(ApiError::user("this cluster has other hosts")
-            .hint(format!("to remove this one, run `muster node rm {name}` on another host")));
+            .hint(format!("to remove this one, run `muster host forget {name}` on another host")));
     }
     let state = core.state();
     let runs =

@@ -45,7 +45,7 @@ impl Cluster {
         let name = &self.settings.name;
         if boot::current().id.as_deref() != Some(boot_id) {
             return Err(ApiError::user(format!("host `{name}` has rebooted in the meantime"))
-                .hint("check with `muster nodes` whether it still needs a reboot"));
+                .hint("check with `muster host ls` whether it still needs a reboot"));
         }
         boot::reboot().await.map_err(|error| {
             ApiError::cluster(format!("cannot reboot host `{name}`: {error}"))
@@ -79,7 +79,8 @@ fn plan(view: &ClusterView<'_>, host: &str) -> Result<RebootPlan, ApiError> {
     let boot_id = found.facts.boot.id.clone().ok_or_else(|| {
         let message =
             format!("cannot reboot `{name}`: its agent is older, or is not run by systemd");
-        ApiError::user(message).hint("run `muster upgrade`, or `muster agent install` on that host")
+        ApiError::user(message)
+            .hint("run `muster cluster upgrade`, or `muster agent install` on that host")
     })?;
     let change = |(replica, outcome): (ReplicaId, Outcome)| {
         let (action, reason) = match outcome {

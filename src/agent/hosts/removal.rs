@@ -98,8 +98,8 @@ impl LostVolume {
         // A standby copy is newer, and only gets its name when it is set aside.
         let aside =
             self.aside.as_ref().filter(|_| self.copy_on.is_none() && self.standby_on.is_none());
-        let aside =
-            aside.map(|name| format!("; `muster volume promote {name}` then puts older data back"));
+        let aside = aside
+            .map(|name| format!("; `muster volume failover {name}` then puts older data back"));
         let backup = self.restore_hint.as_ref().map(|hint| format!("; {hint}"));
         Change {
             action: muster_api::Action::Remove,
@@ -220,7 +220,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
     };
     if found == *core.me() {
         return Err(ApiError::user("a host cannot remove itself from the cluster")
-            .hint("stop muster on this host, then run `muster node rm` on another one"));
+            .hint("stop muster on this host, then run `muster host forget` on another one"));
     }
     let name = view.host_name(&found);
     Ok((found, name))
@@ -233,7 +233,7 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         return Err(match volumes.first() {
             Some(LostVolume { name: volume, .. }) => {
                 ApiError::user(format!("host `{name}` is alive, and holds the data for `{volume}`"))
-                    .hint(format!("move its data first: `muster node drain --with-volumes {name}`"))
+                    .hint(format!("move its data first: `muster host drain --with-volumes {name}`"))
             }
             None => ApiError::user(format!("host `{name}` is alive")).hint(
                 "stop muster on it first, or use `--force`, which also removes its containers",
@@ -246,7 +246,7 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
         let message =
             format!("host `{name}` holds the data for `{volume}`, and `{host}` has a standby copy");
         return Err(ApiError::user(message)
-            .hint(format!("fail over to its copies first: `muster volume promote {name}`")));
+            .hint(format!("fail over to its copies first: `muster volume failover {name}`")));
     }
     // Without any copy, a service would start with an empty volume, so name that one first.
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());

@@ -100,7 +100,7 @@ pub(crate) async fn join(agent: &Agent, request: JoinRequest) -> Result<Arc<Clus
     preflight(pool, overlay).map_err(|error| {
         let hint = error.hint.clone().map(|hint| format!("{hint}; ")).unwrap_or_default();
         error.hint(format!(
-            "{hint}the token was used up, so create a new one with `muster token create`"
+            "{hint}the token was used up, so create a new one with `muster access token create`"
         ))
     })?;
     let (advertise, advertised) = (joined.address, addresses.all);

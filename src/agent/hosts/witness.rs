@@ -172,7 +172,7 @@ fn live_peer(core: &Core, is_removal: bool) -> Result<Option<HostId>, ApiError> 
         let name = core.view().host_name(dead);
         let message = format!("cannot change the witness while host `{name}` is not responding");
         return Err(ApiError::cluster(message).hint(format!(
-            "bring it back, or power it off and run `muster node rm --force {name}`"
+            "bring it back, or power it off and run `muster host forget --force {name}`"
         )));
     }
     Ok(peer.cloned())

@@ -57,13 +57,13 @@ impl Agent {
     ) -> Result<Events, ApiError> {
         let unreachable = |detail: String| {
             ApiError::cluster(format!("cannot build on host `{host}`: {detail}"))
-                .hint("run `muster nodes` to see whether it is reachable")
+                .hint("run `muster host ls` to see whether it is reachable")
         };
         let host_id = host.clone();
         let address = cluster.core.query(move |core| core.membership().address(&host_id)).await?;
         let address = address.ok_or_else(|| {
             ApiError::user(format!("no host has the id `{host}`"))
-                .hint("use the ids that `muster nodes --json` shows")
+                .hint("use the ids that `muster host ls --json` shows")
         })?;
         let header = encode(&StreamHeader::Build(Box::new(build)));
         let opened = cluster.transport.open(&host, address, header).await;

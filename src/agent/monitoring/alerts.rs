@@ -119,7 +119,7 @@ fn check_versions(core: &Core) -> Result<(), ApiError> {
         return Ok(());
     };
     let message = format!("host `{}` is too old for thresholds and heartbeats", old.facts.name);
-    Err(ApiError::user(message).hint("run `muster upgrade` first"))
+    Err(ApiError::user(message).hint("run `muster cluster upgrade` first"))
 }
 
 pub(crate) async fn send_test_local(

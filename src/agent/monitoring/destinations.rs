@@ -54,7 +54,7 @@ impl Agent {
         cluster: &Cluster,
     ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
         let local = async { Ok(cluster.failures.all()) };
-        // Hosts that do not respond deliver nothing, which `muster nodes` shows.
+        // Hosts that do not respond deliver nothing, which `muster host ls` shows.
         let (hosts, _) = self.call_all(cluster, local, &calls::Failures, RPC_TIMEOUT).await?;
         Ok(move |name: &StoredName| {
             let of_hosts = hosts.iter().filter_map(|(host, failures)| {

@@ -59,7 +59,7 @@ impl Agent {
         let unreachable = |error: TransportError| {
             let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
             RpcError::Unreachable(silent.hint(
-                "run `muster nodes` to see its state, and try again once it is back or considered \
+                "run `muster host ls` to see its state, and try again once it is back or considered \
                  dead",
             ))
         };

@@ -186,10 +186,10 @@ impl Volumes for Agent {
             check_versions(&view, &volume)?;
             [from, to].iter().try_for_each(|id| match view.hosts.get(id) {
                 None => Err(ApiError::user(format!("no host has the id `{id}`"))
-                    .hint("use the ids that `muster nodes --json` shows")),
+                    .hint("use the ids that `muster host ls --json` shows")),
                 Some(host) if host.liveness == Liveness::Dead => {
                     Err(ApiError::user(format!("host `{}` does not respond", host.facts.name))
-                        .hint("run `muster nodes` to see which hosts are alive"))
+                        .hint("run `muster host ls` to see which hosts are alive"))
                 }
                 Some(_) => Ok(()),
             })

@@ -94,7 +94,7 @@ fn prepare(
         }
         [..] => {
             return Err(ApiError::user(format!("several hosts have a volume `{name}`"))
-                .hint(format!("specify one of them: `muster volume promote {name} HOST`")));
+                .hint(format!("specify one of them: `muster volume failover {name} HOST`")));
         }
     };
     let mut targets = named(original);

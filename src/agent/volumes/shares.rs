@@ -91,6 +91,6 @@ pub(crate) fn check_forced_removal(view: &ClusterView<'_>, host: &HostId) -> Res
     let Some(replica) = running_writer(view, host) else { return Ok(()) };
     let name = view.host_name(host);
     Err(ApiError::user(format!("`{replica}` is still writing to a file server on `{name}`")).hint(
-        format!("run `muster node drain {name}` first, stop the service, or power off the host"),
+        format!("run `muster host drain {name}` first, stop the service, or power off the host"),
     ))
 }

@@ -1,4 +1,4 @@
-//! API for apps that follow a Git branch, used by `muster deploy`.
+//! API for apps that follow a Git branch, used by `muster git`.
 
 mod checkout;
 mod monorepos;
@@ -103,7 +103,7 @@ endpoints! {
     }
 }
 
-/// `muster deploy git`.
+/// `muster git add`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GitRequest {
     /// The app; `None` plans with the name of the Compose project.
@@ -188,7 +188,7 @@ pub struct RepositoryUrl {
     pub url: String,
 }
 
-/// Request of `muster deploy approve`.
+/// Request of `muster git approve`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApproveCommit {
     /// Id of the commit, or at least its first 7 digits.

@@ -44,7 +44,7 @@ endpoints! {
     }
 }
 
-/// A host in `muster nodes`.
+/// A host in `muster host ls`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Id.
@@ -114,7 +114,7 @@ impl Node {
     }
 }
 
-/// `muster node drain`, `activate` and `label`.
+/// `muster host drain`, `activate` and `label`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostChange {
     /// The host's name or id.
@@ -165,7 +165,7 @@ pub struct PinnedReplica {
     pub fits: Option<String>,
 }
 
-/// `muster node reboot`.
+/// `muster host reboot`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RebootRequest {
     /// The host's name or id.

@@ -15,7 +15,7 @@ impl FakeBackend {
         let node = nodes.find(|node| node.name == request.host || node.id.as_str() == request.host);
         let node = node.filter(|node| !state.removed.contains(&node.name)).ok_or_else(|| {
             ApiError::not_found(format!("no host `{}` in this cluster", request.host))
-                .hint("run `muster nodes` to see all hosts")
+                .hint("run `muster host ls` to see all hosts")
         })?;
         if !request.force && node.liveness == Liveness::Alive {
             return Err(ApiError::user(format!("host `{}` is alive", node.name)).hint("stop it"));
@@ -64,7 +64,7 @@ impl FakeBackend {
         let found = state.operators.iter().position(|one| one.name == operator);
         let found = found.ok_or_else(|| {
             ApiError::not_found(format!("no operator `{operator}` in this cluster"))
-                .hint("run `muster operator ls` to see all operators")
+                .hint("run `muster access ls` to see all operators")
         })?;
         let gone = state.operators.remove(found);
         Ok(OperatorRemoved { id: gone.id, name: gone.name, stored: 2, alive: 3 })

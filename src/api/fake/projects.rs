@@ -1,4 +1,4 @@
-//! Roles in the fake agent. Tests of `muster project` and of limits use real agents.
+//! Roles in the fake agent. Tests of `muster access` and of limits use real agents.
 
 use std::collections::BTreeMap;
 

@@ -66,7 +66,7 @@ pub(super) fn nodes(state: &FakeState) -> Vec<Node> {
 
 pub(super) fn index_of(host: &str) -> Result<usize, ApiError> {
     HOSTS.iter().position(|name| *name == host).ok_or_else(|| {
-        let hint = did_you_mean(host, HOSTS, "run `muster nodes` to see all hosts");
+        let hint = did_you_mean(host, HOSTS, "run `muster host ls` to see all hosts");
         ApiError::not_found(format!("no host `{host}` in this cluster")).hint(hint)
     })
 }

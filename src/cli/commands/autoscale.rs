@@ -54,7 +54,7 @@ pub(crate) async fn run(args: AutoscaleArgs, global: ProjectArgs, context: &Cont
     {
         let (hosts, most) = (view.hosts, view.hosts_max);
         let message = format!("`{command}` adds hosts: {hosts} of at most {most} exist");
-        context.printer.say(&format!("{message}; check details with `muster node provider`"));
+        context.printer.say(&format!("{message}; check details with `muster host provider`"));
     }
     for one in &all {
         if let Some(reason) = &one.hold {

@@ -1,4 +1,4 @@
-//! `muster backup`, and its subcommands `run` and `rm`.
+//! `muster backup`, and its subcommands `run` and `off`.
 
 mod check;
 pub(crate) mod lookup;
@@ -54,8 +54,9 @@ enum BackupCommand {
     },
     Ls(ls::LsArgs),
     Check(check::CheckArgs),
-    /// Remove the settings, which ends scheduled backups; the repository is kept
-    Rm,
+    /// Turn scheduled backups off and remove the settings; existing backups are kept
+    #[command(alias = "rm")]
+    Off,
 }
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
@@ -64,7 +65,7 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
         BackupCommand::Run { apps } => back_up(apps, context).await,
         BackupCommand::Ls(args) => ls::run(args, context).await,
         BackupCommand::Check(args) => check::run(args, context).await,
-        BackupCommand::Rm => {
+        BackupCommand::Off => {
             let changed = context.client().unset_backups().await?;
             let message = "the backup settings were removed; the repository is kept";
             stored::finish(changed, message, context)

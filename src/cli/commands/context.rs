@@ -30,7 +30,7 @@ enum ContextCommand {
     Add {
         /// Name for the cluster on this machine
         name: String,
-        /// Invitation that `muster operator create` printed
+        /// Invitation that `muster access invite` printed
         token: String,
     },
     /// List your contexts; the current one is marked
@@ -65,7 +65,7 @@ enum ContextCommand {
     },
     /// Delete a context and its key
     ///
-    /// This does not tell the cluster: `muster operator rm` removes the operator there.
+    /// This does not tell the cluster: `muster access rm` removes the operator there.
     Rm {
         /// Name of the context
         name: String,
@@ -162,7 +162,7 @@ pub(crate) async fn accept(
             .hint(format!("choose another name, or remove it with `muster context rm {name}`")));
     }
     context.set_interrupt_hint(
-        "the invitation may have been used; check with `muster operator ls` in the cluster",
+        "the invitation may have been used; check with `muster access ls` in the cluster",
     );
     let enrolled = enrol(&token).await.map_err(|error| {
         CliError::user(format!("the invitation was rejected: {}", chain(&error)))
@@ -192,7 +192,7 @@ async fn move_to(
     let remote = reached.map_err(|error| {
         CliError::cluster(format!("context `{name}`: {}", chain(&error))).hint(
             "check that an agent is running there; if this machine knows none of its hosts, ask \
-             for a new invitation from `muster operator create NAME`",
+             for a new invitation from `muster access invite NAME`",
         )
     })?;
     let host = remote.host().clone();

@@ -5,8 +5,8 @@ mod open;
 
 use std::time::Duration;
 
+use super::access::people::RoleArg;
 use super::ingress;
-use super::operator::RoleArg;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
@@ -170,7 +170,7 @@ async fn link(request: &LinkRequest, context: &Context) -> CliResult {
 
 fn explain_members(name: &str, context: &Context) {
     context.printer.say(&format!(
-        "a member only sees its projects; add one with `muster project grant APP {name} ROLE`"
+        "a member only sees its projects; add one with `muster access grant APP {name} ROLE`"
     ));
 }
 

@@ -142,7 +142,7 @@ async fn check(
     // An agent that is too old for a request responds with "not found".
     let mut hosts = if_found(hosts)?.unwrap_or_else(|| {
         let found = "other hosts are not checked, because the agent has an older version";
-        vec![Finding::warning("agent", found, "run `muster upgrade`")]
+        vec![Finding::warning("agent", found, "run `muster cluster upgrade`")]
     });
     // The checks of this process follow its options, so they replace those of the agent.
     hosts.retain(|finding| {

@@ -2,6 +2,7 @@
 
 mod outdated;
 mod policy;
+pub(crate) mod registry;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ enum ImageCommand {
     Ls,
     Outdated(outdated::OutdatedArgs),
     Policy(policy::PolicyArgs),
+    Registry(registry::RegistryArgs),
     /// Remove images from all hosts
     Rm {
         /// Also remove images that an app needs for a rollback
@@ -57,6 +59,7 @@ pub(crate) async fn run(args: ImageArgs, context: &Context) -> CliResult {
         ImageCommand::Ls => ls(context).await,
         ImageCommand::Outdated(args) => outdated::run(args, context).await,
         ImageCommand::Policy(args) => policy::run(args, context).await,
+        ImageCommand::Registry(args) => registry::run(args, context).await,
         ImageCommand::Rm { force, images } => rm(images, force, context).await,
         ImageCommand::Prune { all, dry_run, yes } => prune(all, dry_run, yes, context).await,
     }

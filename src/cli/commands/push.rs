@@ -10,7 +10,7 @@ use muster_translate::Translation;
 
 /// Push the images that an app builds
 ///
-/// Each image is pushed to the name in `image`. Log in with `muster registry login`.
+/// Each image is pushed to the name in `image`. Log in with `muster image registry login`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PushArgs {
     #[command(flatten)]

@@ -66,9 +66,7 @@ async fn list_variables(project: Option<AppName>, context: &Context) -> CliResul
     if all.is_empty() {
         context.printer.say("no variables; create one with `muster secret create --variable NAME`");
     } else if all.iter().any(|variable| !variable.outdated.is_empty()) {
-        context
-            .printer
-            .say("update the outdated apps with `muster up` or `muster deploy sync APP`");
+        context.printer.say("update the outdated apps with `muster up` or `muster git sync APP`");
     }
     Ok(Outcome::Done)
 }

@@ -3,8 +3,9 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use super::image::registry;
 use super::watch::WatchConfig;
-use super::{pull, registry, scale};
+use super::{pull, scale};
 use crate::Context;
 use crate::args::{ProjectArgs, Timeout, TimeoutParser};
 use crate::build::{self, Mode};

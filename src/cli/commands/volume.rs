@@ -57,6 +57,7 @@ enum VolumeCommand {
     },
     Forget(forget::ForgetArgs),
     Mv(mv::MoveArgs),
+    #[command(name = "failover", alias = "promote")]
     Promote(promote::PromoteArgs),
     Protect(protect::ProtectArgs),
 }

@@ -108,7 +108,7 @@ impl ContextStore {
         };
         let broken = |error: serde_json::Error| {
             CliError::user(format!("`{}` is not a valid context: {error}", path.display()))
-                .hint("remove the file, and ask for a new invitation from `muster operator create`")
+                .hint("remove the file, and ask for a new invitation from `muster access invite`")
         };
         let FormatHeader { format } = serde_json::from_slice(&text).map_err(broken)?;
         if format > FORMAT_VERSION {

@@ -19,7 +19,8 @@ use muster_swarm::{DeployToken, Remote, RemoteError};
 
 /// The variable with a deploy token.
 pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_DEPLOY_TOKEN";
-const NEW_TOKEN_HINT: &str = "ask an operator for a new one from `muster token create -p PROJECT`";
+const NEW_TOKEN_HINT: &str =
+    "ask an operator for a new one from `muster access token create -p PROJECT`";
 /// Age at which the list of members is updated.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum time that a finished command waits for the update.
@@ -173,7 +174,7 @@ impl RemoteCluster {
     fn connect_error(&self, error: &RemoteError) -> ClientError {
         let name = &self.name;
         let again = format!(
-            "ask for a new invitation from `muster operator create NAME`, then run `muster \
+            "ask for a new invitation from `muster access invite NAME`, then run `muster \
              context rm {name}` and `muster context add {name} TOKEN`"
         );
         let (hint, is_ours) = match error {

@@ -41,7 +41,7 @@ pub(crate) async fn ensure_agent(context: &Context, client: &Client) -> Result<(
     if let Some(cluster) = &status.removed_from {
         return Err(CliError::user(format!("this host was removed from cluster `{cluster}`"))
             .hint(
-                "join again with `muster join TOKEN`, or create a new cluster with `muster init`",
+                "join again with `muster cluster join TOKEN`, or create a new cluster with `muster cluster init`",
             ));
     }
     let created = status.cluster.is_none();

@@ -47,7 +47,7 @@ struct DrainState {
 /// Returns how to check a host later.
 pub(crate) fn status_hint(host: &str) -> String {
     format!(
-        "the drain continues in the background; check with `muster nodes` how many replicas remain \
+        "the drain continues in the background; check with `muster host ls` how many replicas remain \
         on `{host}`"
     )
 }
@@ -130,7 +130,7 @@ fn evaluate(
     if wanted.is_some_and(|wanted| wanted != seen.host.node.availability) {
         let message = format!("host `{host}` was changed by someone else in the meantime");
         return Some(Err(
-            CliError::user(message).hint("check its current state with `muster nodes`")
+            CliError::user(message).hint("check its current state with `muster host ls`")
         ));
     }
     let failed = seen.replicas.iter().filter(|replica| {

@@ -57,7 +57,7 @@ pub(crate) fn stall_error(detail: &AppDetail) -> Option<CliError> {
         .collect();
     let hint = match detail.replicas.iter().any(|it| it.stuck && it.missing_data.is_none()) {
         true => {
-            "check the hosts with `muster nodes`; the replicas start as soon as there is room or the \
+            "check the hosts with `muster host ls`; the replicas start as soon as there is room or the \
              host is back"
         }
         false => {

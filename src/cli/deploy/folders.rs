@@ -229,7 +229,7 @@ async fn find<'w>(
                 if folder.git.is_some() { &one.name } else { &folder.path }
             );
             return Err(CliError::cluster(message)
-                .hint("try again when it is back, or remove it with `muster node rm`"));
+                .hint("try again when it is back, or remove it with `muster host forget`"));
         }
         if one.is_copied() && one.stats.bytes > BYTES_MAX {
             let (bytes, most) = (show::bytes(one.stats.bytes), show::bytes(BYTES_MAX));

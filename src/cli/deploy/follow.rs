@@ -354,7 +354,7 @@ pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
 /// Returns the error for an app that disappeared while a command was waiting for it.
 pub(crate) fn removed_error(app: &AppName) -> CliError {
     CliError::user(format!("app `{app}` was removed in the meantime"))
-        .hint("run `muster audit` to see who removed it")
+        .hint("run `muster access audit` to see who removed it")
 }
 
 pub(crate) fn timeout_error(app: &AppName, limit: Duration) -> CliError {

@@ -5,7 +5,7 @@ use super::desired::DesiredApp;
 use super::submit::{Wait, apply};
 use super::{dependencies, folders, load};
 use crate::Context;
-use crate::commands::registry;
+use crate::commands::image::registry;
 use crate::errors::{CliError, if_found};
 use muster_api::SubmitRequest;
 use muster_api::client::Client;

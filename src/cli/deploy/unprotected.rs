@@ -62,7 +62,7 @@ async fn missing(revision: &Revision, client: &Client) -> Vec<(&'static str, &'s
     let all = [
         (no_backup, ("backup", "backup set")),
         (no_copy, ("standby copy", "volume protect")),
-        (no_channel, ("alert channel", "notify add")),
+        (no_channel, ("alert channel", "alert add")),
         (no_address, ("floating address", "network address add")),
     ];
     all.into_iter().filter_map(|(is_missing, item)| is_missing.then_some(item)).collect()

@@ -1,4 +1,4 @@
-//! Shared functions of `muster notify` and `muster log-sink`.
+//! Shared functions of `muster alert` and `muster cluster log-sink`.
 
 use super::terminal;
 use crate::Context;

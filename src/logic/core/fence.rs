@@ -198,7 +198,7 @@ impl Fence {
             }
             (false, true) => {
                 "waiting for contact with more than half of the hosts, as another one may write to its \
-                 files; bring them back, or remove lost ones with `muster node rm --force`"
+                 files; bring them back, or remove lost ones with `muster host forget --force`"
             }
             (false, false) => {
                 "waiting for contact with more than half of the hosts: one may have taken over its \

@@ -46,7 +46,7 @@ impl InvalidAddress {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::Special | Self::InPool | Self::OfHost(_) => ADDRESS_HINT,
-            Self::UnknownHost(_) => "list the hosts with `muster nodes`",
+            Self::UnknownHost(_) => "list the hosts with `muster host ls`",
             Self::TooMany => "remove one with `muster network address rm`",
         }
     }

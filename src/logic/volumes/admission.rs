@@ -226,7 +226,7 @@ fn occupied_path(
                 "host `{silent}` is not responding, and may have other files at `{path}`"
             ),
             hint: format!(
-                "bring that host back, or give it up with `muster node rm --force {silent}`"
+                "bring that host back, or give it up with `muster host forget --force {silent}`"
             ),
         });
     }

@@ -262,7 +262,9 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
         Some(_) => {
             format!("failing over after {} s of silence", takeover_delay(view, host).as_secs())
         }
-        None => format!("bring it back, or power it off and run `muster node rm --force {name}`"),
+        None => {
+            format!("bring it back, or power it off and run `muster host forget --force {name}`")
+        }
     };
     Some(format!("`{name}` is not responding and may still write to `{data}`; {next}"))
 }

@@ -91,7 +91,7 @@ impl SnapshotError {
                 "`muster history` lists the remaining snapshots, and `muster restore` uses a backup".to_owned()
             }
             Self::Moved { .. } => {
-                "roll back without `--with-data`, and run `muster volume promote` for each snapshot in `muster volume ls`"
+                "roll back without `--with-data`, and run `muster volume failover` for each snapshot in `muster volume ls`"
                     .to_owned()
             }
         }

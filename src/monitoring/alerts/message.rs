@@ -58,7 +58,7 @@ impl Message {
             alert: notice.alert.clone(),
             since: notice.since,
         };
-        let command = if is_report(notices) { "image outdated" } else { "notify ls" };
+        let command = if is_report(notices) { "image outdated" } else { "alert ls" };
         let escaped = |escape: fn(&str) -> String| {
             join_lines(
                 &notices.iter().map(|notice| line(notice, escape)).collect::<Vec<_>>(),
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(message.title, "muster: 190 new, 10 resolved");
         assert!(message.text.len() < 2000 && message.is_urgent());
         assert!(
-            message.text.ends_with("\nand 110 more: see `muster notify ls`"),
+            message.text.ends_with("\nand 110 more: see `muster alert ls`"),
             "{}",
             message.text
         );

@@ -170,7 +170,7 @@ impl From<ResticError> for ApiError {
             ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(message),
             ResticError::NoRepository | ResticError::OtherRepository => Self::user(message).hint(
                 "a folder has to be on a file server that every host mounts at the same path; if the repository is lost, \
-                 start over with `muster backup rm` and `muster backup set`",
+                 start over with `muster backup off` and `muster backup set`",
             ),
             ResticError::Failed { cause, .. } => Self::user(message).hint(cause.hint()),
         }

@@ -89,12 +89,12 @@ pub struct ConnectionFailure(pub(super) String);
 impl JoinError {
     /// Returns a hint for users.
     pub fn hint(&self) -> Option<String> {
-        self.hint_with("muster token create")
+        self.hint_with("muster access token create")
     }
 
     /// Returns a hint for somebody who uses an operator token.
     pub fn hint_for_operator(&self) -> Option<String> {
-        self.hint_with("muster operator create NAME")
+        self.hint_with("muster access invite NAME")
     }
 
     fn hint_with(&self, command: &str) -> Option<String> {
@@ -109,7 +109,7 @@ impl JoinError {
                 ));
             }
             Self::OtherCluster { .. } => &format!(
-                "create a token with `{command}` on a host of the right cluster; `muster ca \
+                "create a token with `{command}` on a host of the right cluster; `muster cluster ca \
                  rotate` invalidates older tokens"
             ),
             Self::Untrusted { .. } | Self::Version { .. } => {
@@ -123,7 +123,7 @@ impl JoinError {
                  of uses"
             ),
             Self::OtherPurpose(_) => {
-                "use a token from `muster token create` with `muster join`, and one from `muster \
+                "use a token from `muster access token create` with `muster cluster join`, and one from `muster \
                  operator create` with `muster context add`"
             }
             Self::Unable { .. } => {

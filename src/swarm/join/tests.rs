@@ -162,7 +162,7 @@ async fn row_34_expired_token_is_reported() {
     let error = try_join(&mut a, &token).await.unwrap_err();
     assert!(matches!(error, JoinError::Expired), "{error:?}");
     assert_eq!(a.redeem_results(), ["refused: this token has expired"]);
-    assert!(error.hint().unwrap().contains("muster token"));
+    assert!(error.hint().unwrap().contains("muster access token"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

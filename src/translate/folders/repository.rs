@@ -77,7 +77,7 @@ impl<'a> Repository<'a> {
                 Some(name) if at == path => {
                     let reason = format!(
                         "`{shown}` is not shared with app `{app}`; to give up this app's data for \
-                         theirs, run `muster down`, `muster volume rm {name}` and `muster deploy sync`"
+                         theirs, run `muster down`, `muster volume rm {name}` and `muster git sync`"
                     );
                     add(Verdict::Approximated, reason, "");
                 }

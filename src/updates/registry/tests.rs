@@ -160,7 +160,10 @@ async fn private_registry_is_asked_without_pulling() {
 
     let (_, denied) = trusting("guessed").ask(asked()).await.remove(0);
     assert!(
-        denied.problem.unwrap().contains("denied access; run `muster registry login 127.0.0.1:")
+        denied
+            .problem
+            .unwrap()
+            .contains("denied access; run `muster image registry login 127.0.0.1:")
     );
     let (_, untrusted) = client(&registry.address, "open sesame").ask(asked()).await.remove(0);
     assert!(untrusted.problem.is_some() && untrusted.digests.is_empty(), "{untrusted:?}");

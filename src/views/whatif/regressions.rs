@@ -35,7 +35,7 @@ impl Regressions {
                     .map_or_else(|| is_reported(app), |before| before.contains(&key(impact)));
                 protected.extend((was_protected || !impact.severe).then(|| key(impact)));
                 if was_protected && impact.severe {
-                    messages.entry(app.clone()).or_insert_with(|| format!("`{}` would no longer survive a failure of `{host}`; run `muster node whatif {host}`", impact.subject));
+                    messages.entry(app.clone()).or_insert_with(|| format!("`{}` would no longer survive a failure of `{host}`; run `muster host whatif {host}`", impact.subject));
                 }
             }
         }

@@ -45,7 +45,7 @@ fn fenced(outage: &Outage<'_>, one: &Assignment) -> Option<Impact> {
     {
         (
             "too few hosts are left for a majority",
-            "bring back the hosts that are down, or remove them with `muster node rm`",
+            "bring back the hosts that are down, or remove them with `muster host forget`",
         )
     } else if peer_of(view.state, &one.host) == Some(host)
         && report_of(view.state, &one.host).is_some_and(|own| own.problem.is_some())
@@ -186,7 +186,7 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
     let Some(group) = outage.group(data) else {
         return "run `muster volume protect --failover auto`".to_owned();
     };
-    let promote = format!("after a failure, run `muster volume promote {}`", group.name());
+    let promote = format!("after a failure, run `muster volume failover {}`", group.name());
     let source = (outage.host, group.last_takeover(outage.view));
     let is_overdue = automatic_successor(outage.view, (outage.revision, &group), source).is_none();
     match outage.standby(&group) {
@@ -209,9 +209,9 @@ fn room_remedy(rejected: &BTreeMap<Filter, u32>) -> &'static str {
     } else if rejected.contains_key(&Filter::Resources) {
         "add a host with `muster host add`, or lower `deploy.resources.reservations`"
     } else if rejected.contains_key(&Filter::Availability) {
-        "use a drained host again with `muster node activate`"
+        "use a drained host again with `muster host activate`"
     } else if rejected.contains_key(&Filter::Constraints) {
-        "relax `deploy.placement`, or label another host with `muster node label`"
+        "relax `deploy.placement`, or label another host with `muster host label`"
     } else {
         "add a suitable host with `muster host add`"
     }

@@ -1,4 +1,4 @@
-//! `muster deploy git --confined`, with a real agent, a fake engine and a repository in the test's own network.
+//! `muster git add --confined`, with a real agent, a fake engine and a repository in the test's own network.
 
 use std::process::Command;
 

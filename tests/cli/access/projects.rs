@@ -218,7 +218,7 @@ fn first_deployer_restricts_egress_unless_an_operator_has_chosen() {
         assert!(!is_restricted("blog"));
         let granted = host.succeeds("project grant blog anna admin").stderr;
         assert!(granted.contains("includes those that already run"), "{granted}");
-        assert!(granted.contains("`muster project limit blog --egress any`"), "{granted}");
+        assert!(granted.contains("`muster access limit blog --egress any`"), "{granted}");
         host.succeeds("project revoke blog anna");
         assert!(is_restricted("blog"), "the containers of a former member may still run");
 

@@ -1,4 +1,4 @@
-//! `muster notify`, with real agents and a fake engine.
+//! `muster alert`, with real agents and a fake engine.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

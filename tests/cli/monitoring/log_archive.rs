@@ -1,4 +1,4 @@
-//! Output of removed containers, searches and `muster log-sink`, with a real agent and a fake engine.
+//! Output of removed containers, searches and `muster cluster log-sink`, with a real agent and a fake engine.
 
 use std::fs;
 use std::net::UdpSocket;

@@ -81,7 +81,7 @@ gamma       dead                     dead                     -
 VERDICT   CHECK   FOUND
 ok        paths   all 2 paths between hosts carry packets of at least 1434 bytes with at most 0.4 ms round-trip time
 problem   hosts   `gamma` at 192.0.2.3:7400 is dead: it is considered dead and was not contacted
-                  hint: start the host or its agent; if it is gone for good, remove it with `muster node rm gamma`
+                  hint: start the host or its agent; if it is gone for good, remove it with `muster host forget gamma`
 ok        dns     the resolver of `alpha` at 10.208.0.1 resolves cluster names
 ok        dns     other names are forwarded to `a.root-servers.net`
 ok        dns     the resolver of `beta` at 10.208.16.1 resolves cluster names

@@ -1,4 +1,4 @@
-//! `muster deploy git` on real hosts, with builds and a repository behind an SSH server.
+//! `muster git add` on real hosts, with builds and a repository behind an SSH server.
 
 use std::fs;
 

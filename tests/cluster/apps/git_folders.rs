@@ -109,7 +109,7 @@ fn commit_that_does_not_reach_a_volume_is_not_synced() {
     sync().success();
 
     let commit = lab.commit(&[("web/compose.yaml", &file("./config:/config:ro"))]);
-    sync().assert_exit(1, "muster deploy approve web");
+    sync().assert_exit(1, "muster git approve web");
     lab.run("h1", &format!("MUSTER deploy approve web {commit}")).success();
     lab.commit(&[("web/config/site.conf", "v3")]);
     sync().success();

@@ -1,4 +1,4 @@
-//! `muster deploy git` with servers over HTTP: one behind the cluster's own ingress, and the real Gitea.
+//! `muster git add` with servers over HTTP: one behind the cluster's own ingress, and the real Gitea.
 
 use std::fs;
 

@@ -145,7 +145,7 @@ fn overlapping_pool_is_rejected_at_init_and_join() {
     assert_refused(&cluster.muster("h1", &["init", "--pool", "127.0.0.0/8"]), &["127.0.0.0/8"]);
     cluster.muster("h1", &["init", "--pool", "10.96.0.0/12"]).success();
     cluster.exec("h2", &["ip", "route", "add", "10.97.0.0/16", "dev", "eth0"]).success();
-    let expected = ["10.96.0.0/12", "10.97.0.0/16", "muster token create"];
+    let expected = ["10.96.0.0/12", "10.97.0.0/16", "muster access token create"];
     assert_refused(&cluster.muster("h2", &["join", &cluster.token()]), &expected);
     assert_eq!(cluster.nodes("h1").len(), 1, "it is no member");
     cluster.exec("h2", &["ip", "route", "del", "10.97.0.0/16", "dev", "eth0"]).success();

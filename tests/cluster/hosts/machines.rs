@@ -307,10 +307,10 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
         run(host, &format!("install {released} /usr/local/bin/muster && muster agent install"));
         cluster.load(host, &["busybox:1"]);
     }
-    run("h1", "muster init");
+    run("h1", "muster cluster init");
     for host in &hosts[1..] {
-        let token = run("h1", "muster token create");
-        run(host, &format!("muster join {token}"));
+        let token = run("h1", "muster access token create");
+        run(host, &format!("muster cluster join {token}"));
     }
     let folder = cluster.compose("page", PAGE);
     run("h1", &format!("cd {} && muster up", folder.display()));

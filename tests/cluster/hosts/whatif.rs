@@ -1,4 +1,4 @@
-//! `muster node whatif`, compared with a real power cut.
+//! `muster host whatif`, compared with a real power cut.
 
 use muster::api::{ImpactKind, Prediction};
 
@@ -31,7 +31,7 @@ fn prediction_comes_true_after_a_power_cut() {
     wait_for("the database has a copy", LONG_TIMEOUT, || {
         predict().impacts.iter().any(|impact| impact.lost_seconds.is_some())
     });
-    assert!(cluster.muster("h1", &["doctor"]).stdout.contains("muster node whatif h2"));
+    assert!(cluster.muster("h1", &["doctor"]).stdout.contains("muster host whatif h2"));
     let impacts = predict().impacts;
     let severe = impacts
         .iter()

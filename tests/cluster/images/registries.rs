@@ -53,7 +53,7 @@ fn one_login_works_on_all_hosts() {
 
     let refused = cluster.muster_in("h2", &folder, &["up"]);
     let message = "registry `127.0.0.1:5000` denied access to image `127.0.0.1:5000/shop/web:1`\n  \
-                 hint: log in with `muster registry login 127.0.0.1:5000`";
+                 hint: log in with `muster image registry login 127.0.0.1:5000`";
     refused.assert_exit(1, message);
     let wrong = cluster.shell("h2", &folder, &format!("echo guessed | MUSTER {LOGIN}"));
     let message = "`127.0.0.1:5000` rejected the login";

@@ -138,7 +138,7 @@ impl Cluster {
         self.shell("outside", folder, &format!("mkdir -p {home}; export HOME={home}; {line}"))
     }
 
-    /// Returns the output of `muster nodes` on a host.
+    /// Returns the output of `muster host ls` on a host.
     #[track_caller]
     pub(crate) fn nodes(&self, host: &str) -> Vec<Node> {
         self.muster(host, &["nodes", "--json"]).json()

@@ -187,7 +187,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.append("one");
     shop.await_copy("one");
     shop.switch_off_h2();
-    shop.assert_refused("node rm h2", "muster volume promote h2");
+    shop.assert_refused("node rm h2", "muster volume failover h2");
     shop.run("scale --detach db=0").success();
     shop.run("volume promote -y shop_data").success();
     wait_for("the takeover needs no container", SHORT_TIMEOUT, || {

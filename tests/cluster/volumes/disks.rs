@@ -280,7 +280,7 @@ fn lost_originals_never_empty_their_copies() {
     cluster.boot("h1");
     below.await_waiting("is not mounted");
     sh(cluster, "h1", "MUSTER -p below run -d below true").assert_exit(3, "run 1 was cancelled");
-    named.await_waiting("`muster volume promote named_data` fails over to the copy on `h2`");
+    named.await_waiting("`muster volume failover named_data` fails over to the copy on `h2`");
     sh(cluster, "h1", "MUSTER volume promote -y named_data").success();
     named.assert_runs("h2", "one");
     disk(cluster, "h1", "revert");

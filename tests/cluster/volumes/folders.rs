@@ -425,7 +425,7 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
 
     cluster.control(&["kill", "h2"]);
     wait_for("the host counts as dead", LONG_TIMEOUT, || {
-        sh(cluster, "h1", "MUSTER node rm h2").stderr.contains("`muster volume promote h2`")
+        sh(cluster, "h1", "MUSTER node rm h2").stderr.contains("`muster volume failover h2`")
     });
     sh(cluster, "h1", "MUSTER node rm --force h2").assert_exit(0, "after `muster up`");
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {

@@ -71,7 +71,7 @@ fn single_writer_never_runs_on_two_hosts() {
     cluster.muster(&second, &["node", "activate", &first]).success();
 
     cluster.control(&["kill", &second]);
-    await_reason(&cluster, &first, "notes", &format!("`muster node rm --force {second}`"));
+    await_reason(&cluster, &first, "notes", &format!("`muster host forget --force {second}`"));
     cluster.muster(&first, &["node", "rm", "--force", &second]).success();
     await_text(&log, "start\nstop\nstart\nstart\n");
 }

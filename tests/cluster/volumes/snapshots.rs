@@ -48,7 +48,7 @@ fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
     run(cluster, folder, "MUSTER cluster restore save.age -y --passphrase-file pass");
     // Two hosts are called h1 now, so a hint cannot use that name.
     let refused = cluster.shell("h1", folder, "MUSTER restore --dry-run");
-    refused.assert_exit(1, "muster node rm --force");
+    refused.assert_exit(1, "muster host forget --force");
     assert!(!refused.stderr.contains("--force h1`"), "{refused:?}");
     let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
     for node in lost {

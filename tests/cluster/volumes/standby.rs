@@ -166,7 +166,7 @@ fn stopped_container_on_an_old_copy_does_not_block_a_takeover() {
 fn standby_stays_usable_after_an_interrupted_sync() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let folder = cluster.compose("shop", FILES);
-    cluster.muster_in("h1", &folder, &["up"]).assert_exit(0, "muster volume promote");
+    cluster.muster_in("h1", &folder, &["up"]).assert_exit(0, "muster volume failover");
     let [lost, here] = cluster.host_and_other("files");
     let run = |host: &str, line: &str| cluster.docker_exec(host, "files", line);
     let start_time = || run(&lost, "cut -d ' ' -f 22 /proc/1/stat");

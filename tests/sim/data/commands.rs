@@ -445,7 +445,7 @@ impl Model {
         self.removed = Some(host);
         self.world.event(at, Event::Removed(id.clone()));
         let hosts = self.responding(at);
-        self.await_result("`node rm`", |model| {
+        self.await_result("`host forget`", |model| {
             hosts.iter().all(|one| model.core(*one).state().is_removed(&id))
         });
         Some(())

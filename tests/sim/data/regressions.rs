@@ -47,7 +47,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         ],
     ),
     (
-        "`node rm` of the source of a standby copy",
+        "`host forget` of the source of a standby copy",
         1,
         &[(0, Move(1, true), 20_000), (0, PowerOffOwner, 20_000), (0, RemoveHost(1), 20_000)],
     ),
@@ -77,7 +77,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         &[(0, Scale(Shop, 2), 8_000), (0, Move(0, true), 8_000), (0, Move(1, true), 0)],
     ),
     (
-        "`node rm` of the host of an external volume",
+        "`host forget` of the host of an external volume",
         75,
         &[
             (0, Up(Blog, 2), 0),
@@ -98,7 +98,7 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
         ],
     ),
     (
-        "a power cut right after `node rm`",
+        "a power cut right after `host forget`",
         96,
         &[
             (0, PowerOffOwner, 20_000),

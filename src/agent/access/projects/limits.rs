@@ -135,7 +135,7 @@ fn n_sites(revision: &Revision) -> u64 {
     routes.flat_map(|route| &route.hosts).collect::<BTreeSet<_>>().len() as u64
 }
 
-/// Returns the option of `muster project limit` for a resource.
+/// Returns the option of `muster access limit` for a resource.
 fn option(resource: ProjectResource) -> &'static str {
     match resource {
         ProjectResource::Cpu => "cpus",
@@ -162,7 +162,7 @@ fn refusal(app: &AppName, subject: &str, excess: Excess) -> Refusal {
                 true => (format!("cannot mount more volumes: it has {needed}"), "delete data"),
                 false => (format!("needs {needed}"), "use less"),
             };
-            let raise = format!("muster project limit {app} --{}", option(resource));
+            let raise = format!("muster access limit {app} --{}", option(resource));
             (
                 format!("{subject} {problem}, but the project's limit is {limit}"),
                 format!("{remedy}, or ask an operator to raise the limit with `{raise}`"),

@@ -42,7 +42,7 @@ pub(super) async fn create(
     // The token would outlive the session.
     if matches!(principal, Principal::Operator(caller) if Session::hash_of(caller).is_some()) {
         return Err(forbidden("a browser session cannot create deploy tokens")
-            .hint("run `muster token create -p PROJECT` on the command line"));
+            .hint("run `muster access token create -p PROJECT` on the command line"));
     }
     if !app.is_valid() {
         return Err(

@@ -26,7 +26,7 @@ pub(crate) fn not_in_registry(error: &EngineError) -> (String, String) {
     match error {
         EngineError::Denied { registry, .. } => {
             let hint =
-                format!("log in with `muster registry login {registry}`, and check the name");
+                format!("log in with `muster image registry login {registry}`, and check the name");
             (error.to_string(), hint)
         }
         error => {

@@ -82,7 +82,7 @@ fn next_provider(core: &Core, change: &ProviderChange) -> Result<Provider, ApiEr
     next.check().map_err(|(message, hint)| ApiError::user(message).hint(hint))?;
     if next.command.is_none() && !change.off {
         return Err(ApiError::user("no provider is set")
-            .hint("set its program first: `muster node provider set /etc/muster/provider`"));
+            .hint("set its program first: `muster host provider set /etc/muster/provider`"));
     }
     Ok(next)
 }

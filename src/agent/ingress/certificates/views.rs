@@ -48,7 +48,7 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
     let withheld = (!older.is_empty()).then(|| {
         format!(
             "the agent on `{}` is too old to order or present certificates for the dashboard, so \
-             links use an address; run `muster upgrade`",
+             links use an address; run `muster cluster upgrade`",
             older.join("`, `")
         )
     });

@@ -19,7 +19,7 @@ use muster_logic::core::Core;
 use muster_model::{AppName, Snapshot, StoredKind, WallSeconds};
 
 const NOT_RESTORED: &str = "hosts and people are not part of a backup: add more hosts with `muster host add`, \
-                            and invite people again with `muster operator create`";
+                            and invite people again with `muster access invite`";
 
 /// Returns the content of a definition or of the settings.
 async fn read<T: serde::de::DeserializeOwned>(

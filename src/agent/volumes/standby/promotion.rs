@@ -80,7 +80,9 @@ impl Agent {
             }
             if Instant::now() > deadline {
                 return Err(ApiError::cluster("the app's coordinator did not plan the change")
-                    .hint("run `muster nodes` to see which hosts are responding, and try again"));
+                    .hint(
+                        "run `muster host ls` to see which hosts are responding, and try again",
+                    ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -225,7 +227,7 @@ pub(crate) fn advice(
                  since no majority is left after a failure"
             );
             let hint = format!(
-                "if a host fails permanently, run `muster volume promote {name}`, or add a third \
+                "if a host fails permanently, run `muster volume failover {name}`, or add a third \
                  host or a witness (`muster volume protect --witness`)"
             );
             all.push(Advice { message, hint: Some(hint) });
@@ -239,7 +241,7 @@ pub(crate) fn advice(
         });
         if let Some((host, copy)) = copy {
             let message = describe(view, name, host, copy, now);
-            let hint = format!("to fail over to it, run `muster volume promote {name}`");
+            let hint = format!("to fail over to it, run `muster volume failover {name}`");
             all.push(Advice { message, hint: Some(hint) });
         }
     }

@@ -27,7 +27,7 @@ endpoints! {
     }
 }
 
-/// Response to `muster audit`.
+/// Response to `muster access audit`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLog {
     /// The latest lines, oldest first.

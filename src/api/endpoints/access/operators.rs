@@ -38,7 +38,7 @@ endpoints! {
     }
 }
 
-/// `muster operator create`.
+/// `muster access invite`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorRequest {
     /// Name of the operator.
@@ -62,7 +62,7 @@ pub struct OperatorToken {
     pub ttl_seconds: u64,
 }
 
-/// An operator in `muster operator ls`.
+/// An operator in `muster access ls`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorView {
     /// Id of the operator's key.
@@ -79,7 +79,7 @@ pub struct OperatorView {
     pub since: u64,
 }
 
-/// `muster operator rm`.
+/// `muster access rm`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveOperatorRequest {
     /// The operator's name, or the id of the key.

@@ -1,4 +1,4 @@
-//! API for the roles and limits of projects, used by `muster project`.
+//! API for the roles and limits of projects, used by `muster access`.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ endpoints! {
     }
 }
 
-/// A project in `muster project ls` and `show`.
+/// A project in `muster access apps` and `show`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectView {
     /// Name of its app.
@@ -74,7 +74,7 @@ pub struct ProjectView {
     pub egress: Option<Egress>,
 }
 
-/// `muster project grant`.
+/// `muster access grant`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrantRole {
     /// Name of the person.
@@ -83,7 +83,7 @@ pub struct GrantRole {
     pub role: ProjectRole,
 }
 
-/// `muster project limit`.
+/// `muster access limit`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetLimits {
@@ -93,7 +93,7 @@ pub struct SetLimits {
     pub remove: Vec<ProjectResource>,
 }
 
-/// `muster project limit --egress`.
+/// `muster access limit --egress`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SetEgress {
     /// What the containers of the project may reach outside the cluster.

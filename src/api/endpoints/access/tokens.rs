@@ -1,4 +1,4 @@
-//! API for join tokens, invitations and deploy tokens, used by `muster token`.
+//! API for join tokens, invitations and deploy tokens, used by `muster access token`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ endpoints! {
     }
 }
 
-/// `muster token create`.
+/// `muster access token create`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenRequest {
     /// Lifetime in seconds.
@@ -52,7 +52,7 @@ fn one() -> u32 {
 /// A join token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Token {
-    /// The text to pass to `muster join`.
+    /// The text to pass to `muster cluster join`.
     pub token: String,
     /// Lifetime in seconds.
     pub ttl_seconds: u64,
@@ -61,7 +61,7 @@ pub struct Token {
     pub uses: u32,
 }
 
-/// `muster token create --project-name`.
+/// `muster access token create --project-name`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeployTokenRequest {
     /// The project that it can deploy.
@@ -83,7 +83,7 @@ pub struct IssuedDeployToken {
     pub expires: u64,
 }
 
-/// `muster token ls`.
+/// `muster access token ls`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTokens {
     /// The tokens, by host and expiry.
@@ -120,13 +120,13 @@ pub struct TokenView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TokenKind {
-    /// Hosts, with `muster join`.
+    /// Hosts, with `muster cluster join`.
     Host,
     /// A person, with `muster context add`, or a CI job with a deploy token.
     Person,
 }
 
-/// `muster token rm`.
+/// `muster access token rm`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveToken {
     /// Id of the token.

@@ -1,4 +1,4 @@
-//! API for what viewers see, used by `muster operator viewers`.
+//! API for what viewers see, used by `muster access viewers`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use crate::Submitted;
 use muster_model::{AppName, SharedNetworks};
 pub use muster_translate::{RepositoryFolder, RepositoryFolders};
 
-/// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
+/// Input of `muster git checkout`, which an agent runs to plan or apply a commit.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct CheckoutJob {
     /// Folder with the files of the commit.

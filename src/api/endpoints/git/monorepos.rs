@@ -1,4 +1,4 @@
-//! Types for repositories with a folder for each app: `muster deploy git --all`.
+//! Types for repositories with a folder for each app: `muster git add --all`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::handler::bodies::json;
 use crate::redact::credentials::redacted_message;
 use muster_model::{AppName, Role};
 
-/// `muster deploy git --all`.
+/// `muster git add --all`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MonorepoRequest {
     /// The settings of all apps, with a branch. Their path is the folder that contains the folders of the apps.

@@ -1,4 +1,4 @@
-//! Types for webhooks, which make the cluster poll a repository at once: `muster deploy webhook`.
+//! Types for webhooks, which make the cluster poll a repository at once: `muster git webhook`.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::StoredChanged;
 
-/// `muster deploy webhook create`.
+/// `muster git webhook create`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookRequest {
     /// URL of the repository, as in the settings.

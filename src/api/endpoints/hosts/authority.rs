@@ -19,7 +19,7 @@ endpoints! {
     }
 }
 
-/// Response to `muster ca` and `muster ca rotate`.
+/// Response to `muster cluster ca` and `muster cluster ca rotate`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Authority {
     /// Its number: 1 for the first, plus one with each rotation.

@@ -87,7 +87,7 @@ impl Status {
     }
 }
 
-/// `muster init`.
+/// `muster cluster init`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct InitRequest {
     /// Name of the host; `None` uses its hostname.
@@ -108,7 +108,7 @@ pub struct InitRequest {
     pub labels: BTreeMap<String, String>,
 }
 
-/// `muster join`.
+/// `muster cluster join`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinRequest {
     /// The token as it was printed.
@@ -125,7 +125,7 @@ pub struct JoinRequest {
     pub labels: BTreeMap<String, String>,
 }
 
-/// `muster leave`.
+/// `muster cluster leave`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveRequest {
     /// Whether to remove the containers of apps that are still running.
@@ -142,7 +142,7 @@ pub struct LeaveResponse {
     pub apps: Vec<AppName>,
 }
 
-/// `muster node rm`.
+/// `muster host forget`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveRequest {
     /// The host's name or id.
@@ -155,7 +155,7 @@ pub struct RemoveRequest {
     pub dry_run: bool,
 }
 
-/// Response to `muster node rm`.
+/// Response to `muster host forget`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Removal {
     /// Id of the host.

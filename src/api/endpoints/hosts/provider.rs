@@ -21,7 +21,7 @@ endpoints! {
     }
 }
 
-/// `muster node provider set` and `off`. Fields that are `None` stay unchanged.
+/// `muster host provider set` and `off`. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ProviderChange {
@@ -47,7 +47,7 @@ pub struct ProviderChange {
     pub answer_seconds: Option<u64>,
 }
 
-/// `muster node provider`.
+/// `muster host provider`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProviderView {
     /// The program; `None` disables automatic changes.

@@ -1,4 +1,4 @@
-//! API for alerts, used by `muster notify`.
+//! API for alerts, used by `muster alert`.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ endpoints! {
     }
 }
 
-/// Response to `muster notify ls`.
+/// Response to `muster alert ls`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AlertsView {
     /// The channels by name.
@@ -71,7 +71,7 @@ pub struct DeliveryFailure {
     pub reason: String,
 }
 
-/// `muster notify add`.
+/// `muster alert add`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddChannel {
     /// Its name.
@@ -84,7 +84,7 @@ pub struct AddChannel {
     pub test: bool,
 }
 
-/// Response to `muster notify test`.
+/// Response to `muster alert test`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelTested {
     /// Name of the host that has sent the message.

@@ -1,4 +1,4 @@
-//! API for forwarding logs, used by `muster log-sink`.
+//! API for forwarding logs, used by `muster cluster log-sink`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -41,7 +41,7 @@ pub struct LogSinkView {
     pub failures: Vec<DeliveryFailure>,
 }
 
-/// `muster log-sink add`.
+/// `muster cluster log-sink add`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddLogSink {
     /// Its name.

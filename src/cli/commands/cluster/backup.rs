@@ -19,7 +19,7 @@ use muster_model::AppName;
 /// The file and its passphrase give full control over the cluster, including adding hosts, so store them separately.
 /// The `age` program can decrypt the file too.
 #[derive(Debug, clap::Args)]
-pub(super) struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// File to write, readable only by you; `-` is standard output
     file: PathBuf,
     /// Replace the file if it exists

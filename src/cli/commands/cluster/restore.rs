@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use super::super::init;
 use super::file::{open, read};
+use super::init;
 use super::passphrase::PassphraseArgs;
 use super::{app, report_excluded};
 use crate::errors::{CliError, CliResult, Outcome};
@@ -17,11 +17,11 @@ use muster_model::{AppName, Backup};
 /// Restore a cluster from a backup, with this host as its first member
 ///
 /// Use this when all hosts are lost. This host must not belong to a cluster. The CA stays the same, so
-/// operators' contexts keep working. Apps start here, and on other hosts once they join with `muster token create` and
-/// `muster join`. Old hosts are listed as dead: services with data wait for theirs, and an old host that comes back is
+/// operators' contexts keep working. Apps start here, and on other hosts once they join with `muster access token create` and
+/// `muster cluster join`. Old hosts are listed as dead: services with data wait for theirs, and an old host that comes back is
 /// a member again. In a running cluster, `--app` restores single apps.
 #[derive(Debug, clap::Args)]
-pub(super) struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// Backup file; `-` is standard input
     file: PathBuf,
     /// Restore only this app, into the running cluster; can be repeated
@@ -36,7 +36,7 @@ pub(super) struct RestoreArgs {
     /// Label for placement; can be repeated [default: those of the old host of the same name]
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::label)]
     labels: Vec<(String, String)>,
-    /// Old host that is permanently lost with its data, as with `muster node rm --force`; can be repeated
+    /// Old host that is permanently lost with its data, as with `muster host forget --force`; can be repeated
     #[arg(long, value_name = "HOST")]
     without: Vec<String>,
     /// Do not ask for confirmation
@@ -72,12 +72,12 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
         without: args.without,
         backup,
     };
-    context.set_interrupt_hint("the cluster may have been restored; check with `muster nodes`");
+    context.set_interrupt_hint("the cluster may have been restored; check with `muster host ls`");
     let status = context.client().restore(&request).await?;
     init::report_membership(&status, "restored the cluster", context)?;
     context
         .printer
-        .say("to add a host, run `muster token create` here and `muster join TOKEN` there");
+        .say("to add a host, run `muster access token create` here and `muster cluster join TOKEN` there");
     let is_left_out = |left: &&ExcludedData| {
         request.without.iter().any(|one| *one == left.host || one == left.id.as_str())
     };
@@ -86,7 +86,7 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
     {
         context.printer.say(&format!(
             "services with data wait until their host is back; if `{host}` is permanently lost, \
-             run `muster down` for their apps, then `muster node rm --force {id}`, then `muster \
+             run `muster down` for their apps, then `muster host forget --force {id}`, then `muster \
              restore APP` to get them back from a backup"
         ));
     }

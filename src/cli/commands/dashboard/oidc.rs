@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 
 use crate::Context;
+use crate::commands::access::people::RoleArg;
 use crate::commands::cluster::passphrase::first_line;
-use crate::commands::operator::RoleArg;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Kind};
 use crate::ui::printer;

@@ -101,8 +101,9 @@ impl Cluster {
         }
         match client.status().await {
             Ok(status) if status.cluster.is_some() => Ok(Self::Existing(client)),
-            Ok(_) => Err(CliError::user("the agent on this machine is not in a cluster")
-                .hint("create one with `muster init`, or name a new context: `--context NAME`")),
+            Ok(_) => Err(CliError::user("the agent on this machine is not in a cluster").hint(
+                "create one with `muster cluster init`, or name a new context: `--context NAME`",
+            )),
             Err(ClientError::NoAgent { .. }) => Ok(Self::New(DEFAULT_CONTEXT.to_owned())),
             Err(error) => Err(error.into()),
         }
@@ -131,7 +132,9 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> CliResult {
         context.printer.say("nothing was changed");
     } else {
         let (hosts, time) = (show::count(added.len(), "host"), show::elapsed(start.elapsed()));
-        context.printer.say(&format!("{hosts} ready after {time}; list them with `muster nodes`"));
+        context
+            .printer
+            .say(&format!("{hosts} ready after {time}; list them with `muster host ls`"));
     }
     Ok(Outcome::Done)
 }

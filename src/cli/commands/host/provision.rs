@@ -83,7 +83,7 @@ pub(crate) async fn prepare(
                 line.set_message(&step.describe());
                 if let Err(error) = machine.run(command).await {
                     line.warn(&format!(
-                        "cannot install Git, which `muster deploy git` needs: {error}"
+                        "cannot install Git, which `muster git add` needs: {error}"
                     ));
                 }
                 continue;

@@ -87,7 +87,7 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
     let host = survey.local_node().map(|node| node.id.clone());
     if survey.nodes.len() > 1 && host.is_none() {
         let message = format!("cannot tell which host of its cluster `{}` is", machine.target);
-        return Err(CliError::user(message).hint("use `muster node rm` with its name"));
+        return Err(CliError::user(message).hint("use `muster host forget` with its name"));
     }
     let is_last = survey.nodes.len() == 1;
     if is_last && survey.nodes[0].replicas > 0 {
@@ -109,7 +109,7 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
     }
     if survey.has_silent_agent {
         machine.run(REMOVE_CONTAINERS_SCRIPT).await?;
-        context.printer.warn("if its cluster still lists it, remove it with `muster node rm`");
+        context.printer.warn("if its cluster still lists it, remove it with `muster host forget`");
     }
     let program = survey.service.as_ref().map_or(BINARY_PATH, |(path, _)| path);
     machine.run(&format!("program={}{UNINSTALL_SCRIPT}", shell_quote(program))).await?;
@@ -168,8 +168,8 @@ async fn leave(
     if let (Some(stays), false) = (end.stays.first(), args.force) {
         let message = format!("`{}` stays on `{}`: {}", stays.replica, plan.host, stays.reason);
         return Err(CliError::user(message).hint(format!(
-            "move its data with `muster node drain --with-volumes {0}`, add `--force`, or undo the \
-             drain with `muster node activate {0}`",
+            "move its data with `muster host drain --with-volumes {0}`, add `--force`, or undo the \
+             drain with `muster host activate {0}`",
             plan.host
         )));
     }
@@ -199,7 +199,7 @@ async fn ensure_no_app_data(removal: &Removal, machine: &Machine) -> Result<(), 
     let volume = volumes.find(|volume| existing.lines().any(|line| line == *volume));
     let Some(volume) = volume else { return Ok(()) };
     Err(CliError::user(format!("host `{name}` has the data of `{volume}`")).hint(format!(
-        "move it with `muster node drain --with-volumes {name}` while its app is up, or see what would \
+        "move it with `muster host drain --with-volumes {name}` while its app is up, or see what would \
          happen with `--force --dry-run`"
     )))
 }

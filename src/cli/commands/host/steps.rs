@@ -97,7 +97,7 @@ pub(crate) fn steps(
     let family = DistroFamily::detect(&survey.distribution);
     let mut reasons = blockers(survey, wanted, family);
     if !survey.nodes.is_empty() {
-        let hint = "run `muster leave` on that machine";
+        let hint = "run `muster cluster leave` on that machine";
         reasons.push(("it belongs to another cluster".to_owned(), hint.to_owned()));
     }
     if !reasons.is_empty() {

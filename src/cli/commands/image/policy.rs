@@ -24,7 +24,7 @@ pub(super) struct PolicyArgs {
     /// When updates may start, such as `Sat,Sun 02:00-05:00 Europe/Berlin`, or `always`
     #[arg(long, value_name = "WINDOW")]
     window: Option<String>,
-    /// Send a list of outdated images to the channels of `muster notify`
+    /// Send a list of outdated images to the channels of `muster alert`
     #[arg(long, value_name = "WHEN", value_parser = ["weekly", "off"])]
     report: Option<String>,
 }
@@ -59,7 +59,7 @@ pub(super) async fn run(args: PolicyArgs, context: &Context) -> CliResult {
     if request.weekly_report == Some(true)
         && client.alerts().await?.channels.iter().all(|channel| channel.kind == "heartbeat")
     {
-        context.printer.warn("the report needs a channel; add one with `muster notify add`");
+        context.printer.warn("the report needs a channel; add one with `muster alert add`");
     }
     Ok(Outcome::Done)
 }

@@ -128,7 +128,7 @@ impl Source for App<'_> {
         let built = built.ok_or(Problem::SourceChanged)?.container.image.clone();
         let pushed =
             client.push_image(&PushImage { image: built, target: image.remote.clone() }).await;
-        let hint = "check `--image-prefix`, and log in with `muster registry login`";
+        let hint = "check `--image-prefix`, and log in with `muster image registry login`";
         Ok(pushed.map_err(|error| CliError::from(error).hint(hint))?)
     }
 

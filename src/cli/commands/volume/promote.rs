@@ -1,4 +1,4 @@
-//! `muster volume promote`.
+//! `muster volume failover`.
 
 use std::collections::BTreeSet;
 
@@ -153,7 +153,7 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
     if selection.found.is_empty() && selection.refused.is_empty() {
         return Err(CliError::user(format!("no data of `{name}` is on a failed host or disk"))
             .hint(
-                "move data with `muster volume mv`, or with `muster node drain --with-volumes`",
+                "move data with `muster volume mv`, or with `muster host drain --with-volumes`",
             ));
     }
     Ok(selection)

@@ -1,4 +1,4 @@
-// The form for `muster notify add` and `rm`.
+// The form for `muster alert add` and `rm`.
 
 import { post } from "../lib/api.js";
 import { duration } from "../lib/format.js";

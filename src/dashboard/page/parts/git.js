@@ -44,7 +44,7 @@ export function Git({ me, app, title = "Git source" }) {
     ${(source.confined ? managesApp(me, app) : changesCluster(me)) && html`<button onClick=${() => setOpen({ Dialog: Disconnect })}>Disconnect</button>`}
     <button onClick=${() => setOpen({ Dialog: Sync })}>Sync now</button>
     ${source.pending_commit && html`<button class="primary" onClick=${() => setOpen({ Dialog: Approval })}>Review commit</button>`}`;
-  const none = html`<${Empty}>This app does not follow a branch. Set one with <code>muster deploy git URL</code>.<//>`;
+  const none = html`<${Empty}>This app does not follow a branch. Set one with <code>muster git add URL</code>.<//>`;
   return html`<${Card} title=${title} state=${state} actions=${actions}>
     <${Loaded} from=${sources}>${() => (source ? html`<${Source} source=${source} />` : none)}<//>
     ${Dialog && html`<${Dialog} app=${app} onClose=${() => setOpen({})} />`}

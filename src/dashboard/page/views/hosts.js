@@ -53,7 +53,7 @@ function AddHost() {
   const target = login.includes("[") ? `'${login}'` : login;
   return html`<${Card} title="Add a host">
     <div class="form">
-      <p><${Text} text="Run this where \`muster nodes\` shows this cluster. It logs in with SSH, shows what is missing, installs it, and joins the machine." /></p>
+      <p><${Text} text="Run this where \`muster host ls\` shows this cluster. It logs in with SSH, shows what is missing, installs it, and joins the machine." /></p>
       <${Field} label="SSH login" value=${typed} onChange=${setTyped} placeholder="root@192.168.1.20" />
       <${Checkbox} label="Install Docker if it is missing" value=${installs} onChange=${setInstalls} />
     </div>

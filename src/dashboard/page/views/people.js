@@ -167,7 +167,7 @@ function Tokens({ me, from }) {
         <${MissingHosts} hosts=${silent.map(({ host }) => host)} what="tokens" />
         <${Table} label="Tokens" columns=${columns} rows=${tokens} rowKey=${({ id }) => id} empty="No tokens." />`}
       <//>
-      <p class="more"><span><${Text} text="A browser cannot create tokens for CI jobs. Run \`muster token create -p APP\`." /></span></p>
+      <p class="more"><span><${Text} text="A browser cannot create tokens for CI jobs. Run \`muster access token create -p APP\`." /></span></p>
     <//>
     ${token && html`<${ConfirmDialog} title="Revoke a token" confirm="Revoke" danger apply=${apply} onClose=${() => setToken(null)}
       effects=${[`this token stops working: ${purposeOf(token)}`, !token.project && "whoever has already used it keeps access"]} />`}`;

@@ -109,7 +109,7 @@ impl Note {
             Self::Waits { name, .. } => {
                 let create = create_command(name);
                 Some(format!(
-                    "if it has a standby copy, run `muster volume promote {name}`; to continue \
+                    "if it has a standby copy, run `muster volume failover {name}`; to continue \
                      without this data, create it empty on another host ({create}) and select that \
                      host: {}",
                     constraint("HOST")
@@ -292,7 +292,7 @@ impl LocateError {
                 format!(
                     "move one of them to the host of the other, for example `{one}` to `{host}`: use \
                      `muster volume mv` if a running app mounts it; otherwise, copy it and rename the \
-                     original. If its host is lost, run `muster node rm --force`"
+                     original. If its host is lost, run `muster host forget --force`"
                 )
             }
             Self::Excluded { name, .. } => {

@@ -475,7 +475,7 @@ fn service_waits_for_a_dead_host_with_its_data() {
     let mut cluster = Cluster::running(3, before);
     cluster.kill(3);
     let expected = "service `notes` waits for `name3`, which has `/srv/notes` but is not \
-                    responding: if it has a standby copy, run `muster volume promote /srv/notes`; \
+                    responding: if it has a standby copy, run `muster volume failover /srv/notes`; \
                     to continue without this data, create it empty on another host \
                     (`mkdir -p /srv/notes`) and select that host: `deploy: {placement: \
                     {constraints: [node.hostname == HOST]}}`";

@@ -124,7 +124,7 @@ impl RestoreError {
                     .to_owned()
             }
             Self::DeadHost { host, .. } => format!(
-                "if the host is permanently lost, run `muster down` for the app and `muster node rm --force {host}`, \
+                "if the host is permanently lost, run `muster down` for the app and `muster host forget --force {host}`, \
                  then try again"
             ),
         }

@@ -132,7 +132,7 @@ async fn row_34_token_is_valid_only_for_its_purpose() {
     assert_eq!(enrolled.credentials.role(), Role::Viewer);
     let error = while_serving(&mut a, enrol(&for_viewer)).await.unwrap_err();
     assert!(matches!(error, JoinError::Used), "{error:?}");
-    assert!(error.hint_for_operator().unwrap().contains("muster operator create"));
+    assert!(error.hint_for_operator().unwrap().contains("muster access invite"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ fn ids(hosts: &[&Host]) -> BTreeSet<HostId> {
     hosts.iter().map(|host| host.id().clone()).collect()
 }
 
-/// Does the same as `ca rotate` on one host.
+/// Does the same as `cluster ca rotate` on one host.
 fn rotate(host: &mut Host, known: BTreeSet<HostId>) -> Succession {
     let rotated = host.identity.rotated(known, now()).unwrap();
     set_identity(host, rotated)
@@ -179,7 +179,11 @@ async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
     rotate(&mut a, known);
     let error = with_timeout("an answer", join(&old, unnamed_host())).await.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
-    assert!(error.hint().unwrap().contains("`muster ca rotate` invalidates"), "{:?}", error.hint());
+    assert!(
+        error.hint().unwrap().contains("`muster cluster ca rotate` invalidates"),
+        "{:?}",
+        error.hint()
+    );
     let new = a.token();
     let joined = a.while_answering(Ok("{}".into()), join(&new, unnamed_host())).await.unwrap();
     assert_eq!(joined.identity.authority_id(), a.identity.authority_id());

@@ -1,4 +1,4 @@
-//! `muster node drain --with-volumes`.
+//! `muster host drain --with-volumes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

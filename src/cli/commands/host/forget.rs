@@ -1,4 +1,4 @@
-//! `muster node rm`.
+//! `muster host forget`.
 
 use crate::Context;
 use crate::deploy::submit::show_changes;
@@ -6,13 +6,15 @@ use crate::errors::{CliResult, Outcome};
 use crate::ui::show;
 use muster_api::RemoveRequest;
 
-/// Remove a host from the cluster permanently
+/// Give up a host that has failed for good
+///
+/// To retire a machine that still works, use `muster host rm`.
 ///
 /// Each agent refuses its key once it is notified, and its replicas run elsewhere. If it comes back, it
 /// deletes its containers and keeps its volumes.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NodeRmArgs {
-    /// Name or id of the host, as `muster nodes` shows it
+pub(crate) struct ForgetArgs {
+    /// Name or id of the host, as `muster host ls` shows it
     host: String,
     /// Remove it even if it is alive, or has the only copy of a volume
     #[arg(long)]
@@ -25,8 +27,8 @@ pub(crate) struct NodeRmArgs {
     yes: bool,
 }
 
-pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> CliResult {
-    let NodeRmArgs { host, force, dry_run, yes: _ } = args;
+pub(crate) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
+    let ForgetArgs { host, force, dry_run, yes: _ } = args;
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let preview = RemoveRequest { host, force, dry_run: true };
@@ -35,7 +37,7 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> CliResult {
     let done = if dry_run {
         planned
     } else {
-        context.set_interrupt_hint("it may have been removed; check with `muster nodes`");
+        context.set_interrupt_hint("it may have been removed; check with `muster host ls`");
         // Uses the id, because another host could get the name in the meantime.
         let host = planned.id.to_string();
         client.remove_node(&RemoveRequest { host, force, dry_run: false }).await?
@@ -48,9 +50,9 @@ pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> CliResult {
     }
     let (stored, hosts) = (done.stored, show::count(done.alive as usize, "live host"));
     context.printer.say(&format!("removed host `{name}`; stored on {stored} of {hosts}"));
-    context
-        .printer
-        .say("if someone may have copied its keys, run `muster ca rotate` to invalidate them");
+    context.printer.say(
+        "if someone may have copied its keys, run `muster cluster ca rotate` to invalidate them",
+    );
     if stored < 2.min(done.alive) {
         context.printer.warn(
             "only this host has stored the removal; the others will be notified as soon as \

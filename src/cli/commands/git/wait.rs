@@ -26,7 +26,7 @@ pub(super) struct WaitArgs {
 
 /// Returns how to check a source later.
 pub(super) fn status_hint(app: &AppName) -> String {
-    format!("the deployment continues in the background; check with `muster deploy status {app}`")
+    format!("the deployment continues in the background; check with `muster git status {app}`")
 }
 
 impl WaitArgs {

@@ -1,4 +1,4 @@
-//! `muster ca`.
+//! `muster cluster ca`.
 
 use crate::Context;
 use crate::errors::{CliResult, Outcome};
@@ -33,7 +33,7 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> CliResult {
     let (authority, message) = match args.command {
         None => (client.authority().await?, "is in use"),
         Some(CaCommand::Rotate { yes: _ }) => {
-            context.set_interrupt_hint("it may have been rotated; check with `muster ca`");
+            context.set_interrupt_hint("it may have been rotated; check with `muster cluster ca`");
             (client.rotate_authority().await?, "is new")
         }
     };

@@ -1,4 +1,4 @@
-//! `muster deploy git`.
+//! `muster git add`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use muster_os::path::with_slashes;
 /// of Compose files and env files are relative to `--path`. Everybody who can push to the branch
 /// has the rights of an operator, unless you use `--confined` or `--approve`.
 #[derive(Debug, clap::Args)]
-pub(super) struct GitArgs {
+pub(super) struct AddArgs {
     /// The repository: `https://HOST/PATH`, `git@HOST:PATH`, or on a host also an absolute path
     url: String,
     /// Branch to follow [default: the default branch]
@@ -36,7 +36,7 @@ pub(super) struct GitArgs {
     /// Time between checks for new commits
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
     every: Duration,
-    /// Deploy a commit only after `muster deploy approve`
+    /// Deploy a commit only after `muster git approve`
     #[arg(long)]
     approve: bool,
     /// Deploy with the rights of a member of the project. Admins of a project may use this
@@ -69,7 +69,7 @@ pub(super) struct GitArgs {
     project: ProjectArgs,
 }
 
-pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -> CliResult {
+pub(super) async fn run(args: AddArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let request = args.request(global, context).await?;
@@ -116,12 +116,12 @@ pub(super) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
     let accepted = client.set_git(&request).await?;
     stored::report(accepted.stored, &format!("the Git source of `{app}` is stored"), context);
     if args.confined {
-        crate::commands::project::warn_if_restricted(&app, context).await;
+        crate::commands::access::roles::warn_if_restricted(&app, context).await;
     }
     args.wait.until_done(&app, accepted, context).await
 }
 
-impl GitArgs {
+impl AddArgs {
     async fn request(
         &self,
         global: ProjectArgs,

@@ -1,4 +1,4 @@
-//! `muster token`.
+//! `muster access token`.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ enum TokenCommand {
     /// Hosts and people that have already used it keep their access. A deploy token stops working on all
     /// hosts.
     Rm {
-        /// An id from `muster token ls`, the name of a deploy token, or the token itself
+        /// An id from `muster access token ls`, the name of a deploy token, or the token itself
         token: String,
     },
 }
@@ -90,7 +90,7 @@ async fn create(uses: u32, ttl: Duration, context: &Context) -> CliResult {
         uses => show::count(uses as usize, "host"),
     };
     context.printer.say(&format!(
-        "valid for {hosts}, for {time}; on that host, run `muster agent install`, then `muster join TOKEN`"
+        "valid for {hosts}, for {time}; on that host, run `muster agent install`, then `muster cluster join TOKEN`"
     ));
     Ok(Outcome::Done)
 }
@@ -101,12 +101,12 @@ async fn create_for_ci(
     ttl: Duration,
     context: &Context,
 ) -> CliResult {
-    context.set_interrupt_hint("it may have been created; check with `muster token ls`");
+    context.set_interrupt_hint("it may have been created; check with `muster access token ls`");
     let name = name.unwrap_or_else(|| format!("{app}-ci"));
     let request = DeployTokenRequest { app, name, ttl_seconds: ttl.as_secs() };
     let (client, app) = (context.client(), &request.app);
     let issued = client.create_deploy_token(&request).await?;
-    super::project::warn_if_restricted(app, context).await;
+    super::roles::warn_if_restricted(app, context).await;
     if context.json {
         return context.finish_with_json(&issued);
     }
@@ -114,7 +114,7 @@ async fn create_for_ci(
     let (app, name, expires) = (request.app, request.name, show::time(issued.expires));
     context.printer.say(&format!(
         "can deploy project `{app}` until {expires}; set it as `{TOKEN_VARIABLE}` in the CI job, and \
-         revoke it with `muster token rm {name}`"
+         revoke it with `muster access token rm {name}`"
     ));
     Ok(Outcome::Done)
 }
@@ -142,13 +142,13 @@ async fn remove(token: String, context: &Context) -> CliResult {
         Ok(token) => token.id(),
         Err(TokenError::NotAToken) if DeployToken::has_prefix(&token) => {
             let damaged = CliError::user("the deploy token is damaged")
-                .hint("use its id from `muster token ls`");
+                .hint("use its id from `muster access token ls`");
             DeployToken::parse(&token).ok_or(damaged)?.credentials.id().to_string()
         }
         Err(TokenError::NotAToken) => token,
         Err(error) => return Err(CliError::user(error.to_string()).hint(error.hint())),
     };
-    context.set_interrupt_hint("it may have been revoked; check with `muster token ls`");
+    context.set_interrupt_hint("it may have been revoked; check with `muster access token ls`");
     let removed = context.client().remove_token(&RemoveToken { id }).await?;
     context.print_if_json(&removed)?;
     let TokenView { id, name, project, host, .. } = removed;

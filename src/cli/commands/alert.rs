@@ -1,4 +1,4 @@
-//! `muster notify`.
+//! `muster alert`.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use muster_model::{Channel, HostResource, Receiver, Threshold};
 /// or disk space, or a certificate or backup is failing. A heartbeat lets an outside service notice
 /// when the whole cluster is down.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NotifyArgs {
+pub(crate) struct AlertArgs {
     #[command(subcommand)]
-    command: NotifyCommand,
+    command: AlertCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum NotifyCommand {
+enum AlertCommand {
     /// Add a channel, or replace the one with this name
     ///
     /// It is only added if a test message can be sent. URLs may contain `USER:PASSWORD@`, and are
@@ -106,17 +106,17 @@ fn threshold(resource: HostResource, text: &str) -> Result<ThresholdArg, String>
     Ok((resource, Some(Threshold { percent, for_seconds })))
 }
 
-pub(crate) async fn run(args: NotifyArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: AlertArgs, context: &Context) -> CliResult {
     match args.command {
-        NotifyCommand::Add(args) => add(*args, context).await,
-        NotifyCommand::Ls => ls(context).await,
-        NotifyCommand::Test { name } => {
+        AlertCommand::Add(args) => add(*args, context).await,
+        AlertCommand::Ls => ls(context).await,
+        AlertCommand::Test { name } => {
             let tested = context.client().test_channel(&NameRequest { name: name.clone() }).await?;
             context.print_if_json(&tested)?;
             context.printer.say(&format!("`{}` sent a test message to `{name}`", tested.host));
             Ok(Outcome::Done)
         }
-        NotifyCommand::Rm { name } => {
+        AlertCommand::Rm { name } => {
             let message = format!("channel `{name}` is removed");
             let changed = context.client().remove_channel(&NameRequest { name }).await?;
             stored::finish(changed, &message, context)
@@ -159,9 +159,9 @@ async fn add(args: AddArgs, context: &Context) -> CliResult {
         && context.client().alerts().await?.default_thresholds.is_empty()
     {
         let error = CliError::user("the agent is too old for thresholds and heartbeats");
-        return Err(error.hint("run `muster upgrade` first"));
+        return Err(error.hint("run `muster cluster upgrade` first"));
     }
-    context.set_interrupt_hint("it may have been stored; check with `muster notify ls`");
+    context.set_interrupt_hint("it may have been stored; check with `muster alert ls`");
     let sent = if no_test { "" } else { "sent a test message; " };
     let message = format!("{sent}channel `{name}` is stored");
     let request = AddChannel { name, channel, test: !no_test };
@@ -188,7 +188,7 @@ async fn ls(context: &Context) -> CliResult {
         destinations::warn(&channel.name, &channel.failures, context);
     }
     if channels.is_empty() {
-        context.printer.say("no channels; add one with `muster notify add NAME --ntfy URL`");
+        context.printer.say("no channels; add one with `muster alert add NAME --ntfy URL`");
     }
     Ok(Outcome::Done)
 }

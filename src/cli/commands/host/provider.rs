@@ -1,4 +1,4 @@
-//! `muster node provider`.
+//! `muster host provider`.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: ProviderArgs, context: &Context) -> CliResult {
         Some(ProviderCommand::Off) => ProviderChange { off: true, ..ProviderChange::default() },
         Some(ProviderCommand::Set(args)) => change(*args),
     };
-    context.set_interrupt_hint("it may have been changed; check with `muster node provider`");
+    context.set_interrupt_hint("it may have been changed; check with `muster host provider`");
     let view = client.set_provider(&change).await?;
     match &view.command {
         Some(command) => context.printer.say(&format!(
@@ -111,7 +111,7 @@ fn render(view: &ProviderView, context: &Context) -> CliResult {
     let Some(command) = &view.command else {
         context
             .printer
-            .say("no host provider is configured; set one with `muster node provider set PROGRAM`");
+            .say("no host provider is configured; set one with `muster host provider set PROGRAM`");
         return Ok(Outcome::Done);
     };
     if context.quiet() {

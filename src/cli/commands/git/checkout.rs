@@ -1,4 +1,4 @@
-//! `muster deploy checkout`, which agents run: plans or applies the files of a commit like `muster up`. Reads a
+//! `muster git checkout`, which agents run: plans or applies the files of a commit like `muster up`. Reads a
 //! [`CheckoutJob`] from standard input, and writes the result or the error as JSON.
 
 mod folders;

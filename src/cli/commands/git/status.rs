@@ -1,4 +1,4 @@
-//! `muster deploy ls` and `muster deploy status`.
+//! `muster git ls` and `muster git status`.
 
 use data_encoding::{BASE64, BASE64_NOPAD};
 use sha2::{Digest, Sha256};
@@ -51,7 +51,7 @@ pub(super) async fn list(context: &Context) -> CliResult {
         print_notes(&monorepo.notes, context);
     }
     if all.is_empty() && monorepos.is_empty() {
-        context.printer.say("no app follows a branch; add one with `muster deploy git URL`");
+        context.printer.say("no app follows a branch; add one with `muster git add URL`");
     }
     Ok(Outcome::Done)
 }
@@ -137,11 +137,11 @@ pub(super) fn print_next_steps(view: &GitView, context: &Context) {
     let app = &view.app;
     if let Some(commit) = view.pending_commit.as_deref().map(short_commit) {
         context.printer.say(&format!(
-            "commit {commit} is waiting for approval: run `muster deploy approve {app} {commit}`"
+            "commit {commit} is waiting for approval: run `muster git approve {app} {commit}`"
         ));
     }
     if !view.drift.is_empty() {
-        context.printer.say(&format!("undo the manual changes with `muster deploy sync {app}`"));
+        context.printer.say(&format!("undo the manual changes with `muster git sync {app}`"));
     }
 }
 

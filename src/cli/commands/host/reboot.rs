@@ -1,4 +1,4 @@
-//! `muster node reboot`.
+//! `muster host reboot`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const MONITOR_PERIOD: Duration = Duration::from_secs(5);
 /// healthy as before. If you run this on one of the hosts, that host is last, and the command ends when its reboot
 /// starts.
 #[derive(Debug, clap::Args)]
-pub(super) struct RebootArgs {
+pub(crate) struct RebootArgs {
     /// Names or ids of the hosts
     #[arg(value_name = "HOST", required_unless_present = "all")]
     hosts: Vec<String>,
@@ -73,7 +73,7 @@ pub(super) async fn run(args: RebootArgs, context: &Context) -> CliResult {
                 [] => String::new(),
                 rest => format!("; not rebooted: {}", names(rest)),
             };
-            let hint = format!("check `{}` with `muster nodes` and `muster ls`{rest}", plan.host);
+            let hint = format!("check `{}` with `muster host ls` and `muster ls`{rest}", plan.host);
             context.set_interrupt_hint(&hint);
             let (host, boot_id) = (plan.id.to_string(), Some(plan.boot_id.clone()));
             context.printer.say(&match is_local(plan) {

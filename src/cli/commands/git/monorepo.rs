@@ -1,4 +1,4 @@
-//! `muster deploy git --all`: shows the plans of all folders, and waits until their apps run.
+//! `muster git add --all`: shows the plans of all folders, and waits until their apps run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -16,8 +16,7 @@ use muster_api::{GitRequest, MonorepoAccepted, MonorepoPreview, MonorepoRequest,
 
 /// Maximum number of apps that are watched at the same time.
 const WATCHED_MAX: usize = 8;
-const STATUS_HINT: &str =
-    "the deployment continues in the background; check with `muster deploy ls`";
+const STATUS_HINT: &str = "the deployment continues in the background; check with `muster git ls`";
 
 pub(super) struct Options {
     pub(super) dry_run: bool,

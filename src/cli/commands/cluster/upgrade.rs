@@ -1,4 +1,4 @@
-//! `muster upgrade`: replaces the binary on all hosts over SSH, one at a time.
+//! `muster cluster upgrade`: replaces the binary on all hosts over SSH, one at a time.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::host::binaries::{Binaries, Binary, BinaryArgs};
-use super::host::facts::MachineFacts;
-use super::host::provision::copy;
-use super::host::ssh::{ControlSockets, Machine, shell_quote};
+use crate::commands::host::binaries::{Binaries, Binary, BinaryArgs};
+use crate::commands::host::facts::MachineFacts;
+use crate::commands::host::provision::copy;
+use crate::commands::host::ssh::{ControlSockets, Machine, shell_quote};
 use crate::deploy::follow::is_transient;
 use crate::errors::{CliError, CliResult, ErrorMessage, Outcome};
 use crate::ui::progress_line::ProgressLine;

@@ -1,4 +1,4 @@
-//! `muster log-sink`.
+//! `muster cluster log-sink`.
 
 use crate::Context;
 use crate::deploy::stored;
@@ -51,7 +51,9 @@ pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> CliResult {
         LogSinkCommand::Add { name, url, apps, no_test } => {
             context.set_interrupt_hint("nothing was changed");
             let url = destinations::url(url, context).await?;
-            context.set_interrupt_hint("it may have been stored; check with `muster log-sink ls`");
+            context.set_interrupt_hint(
+                "it may have been stored; check with `muster cluster log-sink ls`",
+            );
             let message = format!("log sink `{name}` is stored");
             let apps = apps.into_iter().map(AppName::new).collect();
             let request = AddLogSink { name, url, apps, test: !no_test };
@@ -65,7 +67,9 @@ pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> CliResult {
                 destinations::warn(&sink.name, &sink.failures, context);
             }
             if all.is_empty() {
-                context.printer.say("no log sinks; add one with `muster log-sink add NAME URL`");
+                context
+                    .printer
+                    .say("no log sinks; add one with `muster cluster log-sink add NAME URL`");
             }
             Ok(Outcome::Done)
         }

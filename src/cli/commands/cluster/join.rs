@@ -1,4 +1,4 @@
-//! `muster join`.
+//! `muster cluster join`.
 
 use std::io::{BufRead, Read};
 
@@ -13,7 +13,7 @@ const TOKEN_MAX: u64 = 16 * 1024;
 /// Add this host to a cluster
 #[derive(Debug, clap::Args)]
 pub(crate) struct JoinArgs {
-    /// Token that `muster token create` printed; `-` reads it from standard input
+    /// Token that `muster access token create` printed; `-` reads it from standard input
     token: String,
     /// Name of this host [default: its host name]
     #[arg(long)]
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: JoinArgs, context: &Context) -> CliResult {
         advertise_more,
         labels: args::labels(args.labels),
     };
-    context.set_interrupt_hint("the agent may have joined; check with `muster nodes`");
+    context.set_interrupt_hint("the agent may have joined; check with `muster host ls`");
     let status = context.client().join(&request).await?;
     init::report_membership(&status, "joined", context)?;
     Ok(Outcome::Done)
@@ -54,7 +54,7 @@ fn read_token(argument: String) -> Result<String, CliError> {
         .map_err(|error| CliError::user(format!("cannot read the token: {error}")))?;
     match line.trim() {
         "" => Err(CliError::user("there is no token on standard input")
-            .hint("use something like `muster token create --quiet | ssh HOST muster join -`")),
+            .hint("use something like `muster access token create --quiet | ssh HOST muster cluster join -`")),
         token => Ok(token.to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! `muster leave`.
+//! `muster cluster leave`.
 
 use crate::Context;
 use crate::errors::{CliResult, Outcome};
@@ -6,7 +6,7 @@ use muster_api::LeaveRequest;
 
 /// Delete this host's cluster so that it can join another one
 ///
-/// This is for a host that is alone in its cluster. Remove other hosts with `muster node rm`. The
+/// This is for a host that is alone in its cluster. Remove other hosts with `muster host forget`. The
 /// cluster's configs, secrets, operators and history are deleted; volumes and images are kept.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LeaveArgs {
@@ -16,7 +16,7 @@ pub(crate) struct LeaveArgs {
 }
 
 pub(crate) async fn run(args: LeaveArgs, context: &Context) -> CliResult {
-    context.set_interrupt_hint("the agent may have left; check with `muster nodes`");
+    context.set_interrupt_hint("the agent may have left; check with `muster host ls`");
     let left = context.client().leave(&LeaveRequest { force: args.force }).await?;
     context.print_if_json(&left)?;
     for app in &left.apps {

@@ -1,4 +1,4 @@
-//! `muster deploy webhook`.
+//! `muster git webhook`.
 
 use crate::Context;
 use crate::deploy::stored;
@@ -19,7 +19,7 @@ pub(super) struct WebhookArgs {
 enum WebhookCommand {
     /// Create the webhook of a repository, and print its address and secret
     Create {
-        /// The repository, as in `muster deploy ls`
+        /// The repository, as in `muster git ls`
         url: String,
         /// TCP port on which every host receives it
         #[arg(long, default_value_t = 7402)]
@@ -51,7 +51,7 @@ pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
             {
                 context.printer.say(
                     "this address fails with its host; for one that does not, run `muster network address \
-                     add`, and then `muster deploy webhook ls`",
+                     add`, and then `muster git webhook ls`",
                 );
             }
             Ok(Outcome::Done)
@@ -61,9 +61,7 @@ pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
             let columns = ["REPOSITORY", "ADDRESS", "RECEIVED"].map(Column::new);
             context.print_list(&all, |hook| &hook.url, &columns, row)?;
             if all.is_empty() {
-                context
-                    .printer
-                    .say("no webhooks; create one with `muster deploy webhook create URL`");
+                context.printer.say("no webhooks; create one with `muster git webhook create URL`");
             }
             Ok(Outcome::Done)
         }

@@ -1,4 +1,4 @@
-//! `muster registry`, and logins that `up` shares with the cluster.
+//! `muster image registry`, and logins that `up` shares with the cluster.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +71,9 @@ pub(crate) async fn run(args: RegistryArgs, context: &Context) -> CliResult {
             let row = |file: &StoredView| vec![file.name.name.clone(), show::time(file.updated)];
             context.print_list(&all, |file| &file.name.name, &columns, row)?;
             if all.is_empty() {
-                context.printer.say("no logins; add one with `muster registry login REGISTRY`");
+                context
+                    .printer
+                    .say("no logins; add one with `muster image registry login REGISTRY`");
             }
             Ok(Outcome::Done)
         }
@@ -149,7 +151,7 @@ pub(crate) async fn share(
         match client.store(&request(&login, &known)?).await {
             Ok(_) => context.printer.say(&format!(
                 "stored your login for `{registry}` in the cluster, so that every host can pull \
-                 from it; `muster registry logout {registry}` removes it"
+                 from it; `muster image registry logout {registry}` removes it"
             )),
             Err(error) => context.printer.warn(&format!(
                 "your login for `{registry}` was not stored in the cluster: {error}"

@@ -1,8 +1,8 @@
-//! `muster deploy`: apps that follow a Git branch.
+//! `muster git`: apps that follow a Git branch.
 
+mod add;
 #[cfg(target_os = "linux")]
 mod checkout;
-mod git;
 mod monorepo;
 mod status;
 mod wait;
@@ -21,14 +21,15 @@ use wait::WaitArgs;
 ///
 /// The cluster polls the repository, and deploys each new commit like `muster up`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct DeployArgs {
+pub(crate) struct GitArgs {
     #[command(subcommand)]
-    command: DeployCommand,
+    command: GitCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum DeployCommand {
-    Git(Box<git::GitArgs>),
+enum GitCommand {
+    #[command(alias = "git")]
+    Add(Box<add::AddArgs>),
     /// List the apps that follow a branch
     Ls,
     /// Show which commit runs, what has drifted, and the plan of a pending commit
@@ -75,33 +76,33 @@ enum DeployCommand {
     },
 }
 
-pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let client = context.client();
     match args.command {
-        DeployCommand::Git(args) => git::run(*args, global, context).await,
-        DeployCommand::Ls => status::list(context).await,
-        DeployCommand::Status { app } => status::show(&AppName::new(app), context).await,
-        DeployCommand::Approve { app, commit, yes, wait } => {
+        GitCommand::Add(args) => add::run(*args, global, context).await,
+        GitCommand::Ls => status::list(context).await,
+        GitCommand::Status { app } => status::show(&AppName::new(app), context).await,
+        GitCommand::Approve { app, commit, yes, wait } => {
             let app = AppName::new(app);
             let commit = confirm_commit(&app, commit, yes, context).await?;
             let accepted = client.approve_git(&app, &ApproveCommit { commit }).await?;
             stored::report(accepted.stored, "the approval is stored", context);
             wait.until_done(&app, accepted, context).await
         }
-        DeployCommand::Sync { app, wait } => {
+        GitCommand::Sync { app, wait } => {
             let app = AppName::new(app);
             let accepted = client.sync_git(&app).await?;
             stored::report(accepted.stored, "the request is stored", context);
             wait.until_done(&app, accepted, context).await
         }
-        DeployCommand::Rm { app: url } if url.contains(['/', ':']) => {
+        GitCommand::Rm { app: url } if url.contains(['/', ':']) => {
             let removed = client.remove_monorepo(&RepositoryUrl { url }).await?;
             let outcome = stored::finish(removed, "the Git source was removed", context);
             context.printer.say("its apps are unchanged; `muster down -p APP` removes one");
             outcome
         }
-        DeployCommand::Webhook(args) => webhook::run(args, context).await,
-        DeployCommand::Rm { app } => {
+        GitCommand::Webhook(args) => webhook::run(args, context).await,
+        GitCommand::Rm { app } => {
             let removed = client.remove_git(&AppName::new(&app)).await?;
             let message = format!("the Git source for `{app}` was removed");
             let outcome = stored::finish(removed, &message, context);
@@ -111,7 +112,7 @@ pub(crate) async fn run(args: DeployArgs, global: ProjectArgs, context: &Context
             outcome
         }
         #[cfg(target_os = "linux")]
-        DeployCommand::Checkout { yes } => checkout::run(yes, context).await,
+        GitCommand::Checkout { yes } => checkout::run(yes, context).await,
     }
 }
 
@@ -137,7 +138,7 @@ async fn confirm_commit(
             return Err(wait::failure(&error));
         }
         return Err(CliError::user(format!("no commit of app `{app}` is waiting for approval"))
-            .hint(format!("check with `muster deploy status {app}`")));
+            .hint(format!("check with `muster git status {app}`")));
     };
     let subject = view.pending_subject.unwrap_or_default();
     context.printer.say(&format!("pending commit {}: {subject}", short_commit(&pending)));

@@ -1,16 +1,9 @@
-//! `muster node`.
-
-pub(crate) mod provider;
-mod reboot;
-pub(crate) mod rm;
-mod volumes;
-mod whatif;
+//! `muster host drain`, `activate` and `label`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::volumes::Moves;
-use super::nodes::{self, NodesArgs};
+use super::volumes::{self, Moves};
 use crate::deploy::drain::{self, DrainResult};
 use crate::deploy::submit::show_changes;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
@@ -20,18 +13,8 @@ use crate::{Context, args};
 use muster_api::{HostChange, HostChanged, HostPlan};
 use muster_model::Availability;
 
-/// List, drain, label, reboot and remove hosts
-///
-/// To install muster on a machine or uninstall it, use `muster host`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct NodeArgs {
-    #[command(subcommand)]
-    command: NodeCommand,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum NodeCommand {
-    Ls(NodesArgs),
+pub(crate) enum ChangeCommand {
     /// Move a host's replicas to other hosts, and place no new ones there
     ///
     /// Each replica starts elsewhere first, and stops when the new one is healthy. Replicas with
@@ -47,14 +30,10 @@ enum NodeCommand {
     /// Use them in `deploy.placement`: `node.labels.disk == ssd`. Replicas move if the host no
     /// longer meets their constraints.
     Label(LabelArgs),
-    Reboot(reboot::RebootArgs),
-    Rm(rm::NodeRmArgs),
-    Whatif(whatif::WhatifArgs),
-    Provider(provider::ProviderArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct ChangeArgs {
+pub(crate) struct ChangeArgs {
     /// Name or id of the host
     host: String,
     #[command(flatten)]
@@ -62,7 +41,7 @@ struct ChangeArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct DrainArgs {
+pub(crate) struct DrainArgs {
     /// Also move volumes, with the services that mount them, as `muster volume mv` does
     #[arg(long, conflicts_with = "detach")]
     with_volumes: bool,
@@ -74,7 +53,7 @@ struct DrainArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct LabelArgs {
+pub(crate) struct LabelArgs {
     /// Name or id of the host
     host: String,
     /// `key=value` sets a label, `key-` removes it
@@ -108,10 +87,9 @@ struct ChangeOutput {
     end: Option<DrainResult>,
 }
 
-pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
-    match args.command {
-        NodeCommand::Ls(args) => nodes::run(args, context).await,
-        NodeCommand::Drain(DrainArgs {
+pub(super) async fn run(command: ChangeCommand, context: &Context) -> CliResult {
+    match command {
+        ChangeCommand::Drain(DrainArgs {
             with_volumes,
             replace,
             change: ChangeArgs { host, how },
@@ -126,12 +104,12 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
             )
             .await
         }
-        NodeCommand::Activate(args) => {
+        ChangeCommand::Activate(args) => {
             let availability = Some(Availability::Active);
             let change = HostChange { host: args.host, availability, ..HostChange::default() };
             apply(change, (&args.how, None), "is active", context).await
         }
-        NodeCommand::Label(args) => {
+        ChangeCommand::Label(args) => {
             let message = args.labels.iter().map(|(key, value)| match value {
                 Some(value) => format!("has the label `{key}={value}`"),
                 None => format!("has no label `{key}`"),
@@ -141,10 +119,6 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> CliResult {
             let change = HostChange { host: args.host, availability: None, labels };
             apply(change, (&args.how, None), &message, context).await
         }
-        NodeCommand::Reboot(args) => reboot::run(args, context).await,
-        NodeCommand::Rm(args) => rm::run(args, context).await,
-        NodeCommand::Whatif(args) => whatif::run(args, context).await,
-        NodeCommand::Provider(args) => provider::run(args, context).await,
     }
 }
 
@@ -175,7 +149,7 @@ async fn apply(
         drain::status_hint(&plan.host)
     ));
     for args in &early_moves {
-        super::volume::mv::move_volume(args, &client, context).await?;
+        crate::commands::volume::mv::move_volume(args, &client, context).await?;
     }
     let changed = client.change_host(&change).await?;
     context.set_interrupt_hint(drain::status_hint(&plan.host));

@@ -1,4 +1,4 @@
-//! `muster operator`.
+//! `muster access invite`, `ls`, `rm` and `viewers`: people who work from their own machines.
 
 use std::time::Duration;
 
@@ -9,19 +9,13 @@ use crate::{Context, args};
 use muster_api::{OperatorRequest, OperatorView, RemoveOperatorRequest, ViewerSettings};
 use muster_model::Role;
 
-/// Manage people who work from their own machines
-#[derive(Debug, clap::Args)]
-pub(crate) struct OperatorArgs {
-    #[command(subcommand)]
-    command: OperatorCommand,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum OperatorCommand {
+pub(crate) enum PeopleCommand {
     /// Print an invitation for one person
     ///
     /// It is a secret and works once. On the other machine, run `muster context add NAME TOKEN`.
-    Create {
+    #[command(alias = "create")]
+    Invite {
         /// Name of the person, also in the audit log
         name: String,
         /// Role of the person
@@ -31,14 +25,15 @@ enum OperatorCommand {
         #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration)]
         ttl: Duration,
     },
-    /// List operators
+    /// List the people who have access
     Ls,
-    /// Remove an operator; this ends open connections within seconds
+    /// Remove a person; this ends open connections within seconds
     ///
     /// It also ends the person's dashboard sessions, and the tokens, invitations and links that the person has created.
     /// Hosts and people that have already used a token or an invitation keep their access.
     Rm {
         /// Name, or id of the key
+        #[arg(value_name = "NAME")]
         operator: String,
     },
     /// Show or change whether viewers see the values of environment variables
@@ -53,7 +48,7 @@ enum OperatorCommand {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Visibility {
+pub(crate) enum Visibility {
     /// Viewers see names and values
     Show,
     /// Viewers only see names
@@ -67,7 +62,7 @@ pub(crate) enum RoleArg {
     Operator,
     /// Can read everything except secrets
     Viewer,
-    /// Only has the roles that `muster project grant` gives to the name
+    /// Only has the roles that `muster access grant` gives to the name
     Member,
 }
 
@@ -81,14 +76,12 @@ impl From<RoleArg> for Role {
     }
 }
 
-pub(crate) async fn run(args: OperatorArgs, context: &Context) -> CliResult {
-    match args.command {
-        OperatorCommand::Create { name, role, ttl } => {
-            create(name, role.into(), ttl, context).await
-        }
-        OperatorCommand::Ls => list(context).await,
-        OperatorCommand::Rm { operator } => remove(operator, context).await,
-        OperatorCommand::Viewers { variables } => viewers(variables, context).await,
+pub(crate) async fn run(command: PeopleCommand, context: &Context) -> CliResult {
+    match command {
+        PeopleCommand::Invite { name, role, ttl } => create(name, role.into(), ttl, context).await,
+        PeopleCommand::Ls => list(context).await,
+        PeopleCommand::Rm { operator } => remove(operator, context).await,
+        PeopleCommand::Viewers { variables } => viewers(variables, context).await,
     }
 }
 
@@ -157,7 +150,7 @@ fn row(operator: &OperatorView) -> Vec<String> {
 }
 
 async fn remove(operator: String, context: &Context) -> CliResult {
-    context.set_interrupt_hint("it may have been removed; check with `muster operator ls`");
+    context.set_interrupt_hint("it may have been removed; check with `muster access ls`");
     let request = RemoveOperatorRequest { operator };
     let removed = context.client().remove_operator(&request).await?;
     context.print_if_json(&removed)?;

@@ -1,4 +1,4 @@
-//! `muster project`.
+//! `muster access apps`, `show`, `grant`, `revoke` and `limit`: the roles and limits of each app.
 
 use crate::Context;
 use crate::deploy::{stored, submit};
@@ -9,19 +9,8 @@ use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetEgress,
 use muster_compose::project::parse_bytes;
 use muster_model::{AppName, Egress, ProjectResource, ProjectRole};
 
-/// Share the cluster: manage the members and limits of projects
-///
-/// A project is the name of an app. It can have members and limits before the app is deployed.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ProjectArgs {
-    #[command(subcommand)]
-    command: ProjectCommand,
-}
-
 #[derive(Debug, clap::Subcommand)]
-enum ProjectCommand {
-    /// List the projects that you can see, with their usage and limits
-    Ls,
+pub(crate) enum RolesCommand {
     /// Show the members, usage and limits of a project
     Show {
         /// Name of the project
@@ -30,7 +19,7 @@ enum ProjectCommand {
     },
     /// Give a member a role in a project, or change it
     ///
-    /// Invite the person with `muster operator create NAME --role member`.
+    /// Invite the person with `muster access invite NAME --role member`.
     Grant {
         /// Name of the project
         #[arg(value_name = "PROJECT", value_parser = parse_project)]
@@ -62,7 +51,7 @@ enum ProjectCommand {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum RoleArg {
+pub(crate) enum RoleArg {
     /// Can read everything about the app except secrets
     Viewer,
     /// Can also deploy, scale, restart, roll back, and run commands in containers
@@ -73,7 +62,7 @@ enum RoleArg {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
-struct LimitArgs {
+pub(crate) struct LimitArgs {
     /// Sum of the CPU limits of all containers, such as `2.5`
     #[arg(long, value_name = "N", value_parser = parse_cpus)]
     cpus: Option<Limit>,
@@ -125,16 +114,20 @@ impl From<LimitArgs> for SetLimits {
     }
 }
 
-pub(crate) async fn run(args: ProjectArgs, context: &Context) -> CliResult {
+pub(crate) async fn apps(context: &Context) -> CliResult {
+    list(&context.client().projects().await?, context)?;
+    Ok(Outcome::Done)
+}
+
+pub(crate) async fn run(command: RolesCommand, context: &Context) -> CliResult {
     let client = context.client();
     let maybe = |app: &AppName| {
-        let check = format!("check with `muster project show {app}`");
+        let check = format!("check with `muster access show {app}`");
         context.set_interrupt_hint(format!("it may have been stored; {check}"));
     };
-    match args.command {
-        ProjectCommand::Ls => list(&client.projects().await?, context)?,
-        ProjectCommand::Show { app } => print(&client.project(&app).await?, context)?,
-        ProjectCommand::Grant { app, name, role } => {
+    match command {
+        RolesCommand::Show { app } => print(&client.project(&app).await?, context)?,
+        RolesCommand::Grant { app, name, role } => {
             maybe(&app);
             let role = match role {
                 RoleArg::Viewer => ProjectRole::Viewer,
@@ -144,12 +137,12 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> CliResult {
             let message = format!("`{name}` has the role `{role}` in project `{app}`");
             report(&client.grant_role(&app, &GrantRole { name, role }).await?, &message, context)?;
         }
-        ProjectCommand::Revoke { app, name } => {
+        RolesCommand::Revoke { app, name } => {
             maybe(&app);
             let message = format!("`{name}` has no role in project `{app}`");
             report(&client.revoke_role(&app, &NameRequest { name }).await?, &message, context)?;
         }
-        ProjectCommand::Limit { app, limits } => {
+        RolesCommand::Limit { app, limits } => {
             maybe(&app);
             let changed = set_limits(&app, limits, context).await?;
             context.printer.say_lines(&usage(&changed.project, printer::stderr_width()));
@@ -166,7 +159,7 @@ pub(crate) async fn warn_if_restricted(app: &AppName, context: &Context) {
     if project.is_ok_and(|project| project.egress == Some(Egress::Internet)) {
         context.printer.warn(&format!(
             "containers of `{app}` reach the internet, but not the LAN or the hosts; to allow that, run \
-             `muster project limit {app} --egress any`"
+             `muster access limit {app} --egress any`"
         ));
     }
 }

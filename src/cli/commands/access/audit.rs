@@ -1,4 +1,4 @@
-//! `muster audit`.
+//! `muster access audit`.
 
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};

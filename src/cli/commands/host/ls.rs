@@ -1,4 +1,4 @@
-//! `muster nodes`.
+//! `muster host ls`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use muster_runtime::version::Version;
 /// CPU and MEMORY are what replicas reserve. PATH shows whether the connection from this host is direct or relayed.
 /// MUSTER is the version and commit of the agent. Columns that do not fit the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
-pub(crate) struct NodesArgs {
+pub(crate) struct LsArgs {
     /// Show the real CPU, memory and disk usage of each machine instead
     #[arg(long)]
     usage: bool,
@@ -30,7 +30,7 @@ struct NodeUsage {
     usage: Option<MachineUsage>,
 }
 
-pub(crate) async fn run(args: NodesArgs, context: &Context) -> CliResult {
+pub(crate) async fn run(args: LsArgs, context: &Context) -> CliResult {
     let nodes = context.client().nodes().await?;
     if args.usage {
         return show_usage(nodes, context).await;

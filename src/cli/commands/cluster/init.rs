@@ -1,4 +1,4 @@
-//! `muster init`.
+//! `muster cluster init`.
 
 use ipnet::Ipv4Net;
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> CliResult {
     report_membership(&status, "created a cluster with this host", context)?;
     context
         .printer
-        .say("to add a host, run `muster token create` here and `muster join TOKEN` there");
+        .say("to add a host, run `muster access token create` here and `muster cluster join TOKEN` there");
     Ok(Outcome::Done)
 }
 

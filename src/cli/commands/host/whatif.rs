@@ -1,4 +1,4 @@
-//! `muster node whatif`.
+//! `muster host whatif`.
 
 use crate::Context;
 use crate::errors::{CliResult, Outcome};
@@ -42,7 +42,7 @@ fn show_hosts(all: &[Prediction], context: &Context) -> CliResult {
         printer::stdout_width(),
     ))?;
     if let Some(Prediction { host, .. }) = all.iter().find(|one| !one.recovers()) {
-        context.printer.say(&format!("run `muster node whatif {host}` for details and remedies"));
+        context.printer.say(&format!("run `muster host whatif {host}` for details and remedies"));
     }
     Ok(Outcome::Done)
 }
