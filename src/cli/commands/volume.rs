@@ -1,9 +1,12 @@
 //! `muster volume`.
 
+mod choose;
+mod failover;
 mod forget;
 pub(crate) mod mv;
 mod promote;
 mod protect;
+mod recover;
 mod sync;
 mod witness;
 
@@ -57,9 +60,23 @@ enum VolumeCommand {
     },
     Forget(forget::ForgetArgs),
     Mv(mv::MoveArgs),
-    #[command(name = "failover", alias = "promote")]
-    Promote(promote::PromoteArgs),
     Protect(protect::ProtectArgs),
+    /// Add a path outside the project folder, or an external volume, to backups, standby copies and moves
+    ///
+    /// Volumes and the folders in a project folder are included by default. The choice also applies to later apps. It
+    /// does not turn standby copies on: `muster volume protect` does that.
+    Include(choose::ChooseArgs),
+    /// Leave a path out of backups, standby copies and moves
+    ///
+    /// Each host then has its own content at that path, and its standby copies are deleted. Excluding a volume turns off
+    /// the standby copies for all data of its services.
+    Exclude(choose::ChooseArgs),
+    Witness(witness::WitnessArgs),
+    Failover(failover::FailoverArgs),
+    Recover(recover::RecoverArgs),
+    /// Same as `muster volume failover`, or as `muster volume recover` for a local copy
+    #[command(hide = true, long_about = None)]
+    Promote(failover::FailoverArgs),
 }
 
 pub(crate) async fn run(args: VolumeArgs, project: ProjectArgs, context: &Context) -> CliResult {
@@ -79,8 +96,13 @@ pub(crate) async fn run(args: VolumeArgs, project: ProjectArgs, context: &Contex
         }
         VolumeCommand::Forget(args) => forget::run(args, &project, context).await,
         VolumeCommand::Mv(args) => mv::run(args, &project, context).await,
-        VolumeCommand::Promote(args) => promote::run(args, &project, context).await,
         VolumeCommand::Protect(args) => protect::run(args, context).await,
+        VolumeCommand::Include(args) => choose::run(args, true, &project, context).await,
+        VolumeCommand::Exclude(args) => choose::run(args, false, &project, context).await,
+        VolumeCommand::Witness(args) => witness::run(args, context).await,
+        VolumeCommand::Failover(args) => failover::run(args, &project, context).await,
+        VolumeCommand::Recover(args) => recover::run(args, &project, context).await,
+        VolumeCommand::Promote(args) => promote::run(args, &project, context).await,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use super::witness::{self, WitnessChange, WitnessOptions};
 use super::{data_name, sync};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::{self, Column};
@@ -14,14 +15,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Keep standby copies of the data of all apps, present and future
 ///
-/// Covers volumes and the folders in each project folder. Other paths are listed with their size, for you to include
-/// or exclude. `x-standby` in a file overrides these settings. Options that you omit keep their value.
+/// Covers volumes and the folders in each project folder. Other paths are listed with their size, for you to decide
+/// on with `muster volume include` or `exclude`. `x-standby` in a file overrides these settings. Options that you omit
+/// keep their value.
 #[derive(Debug, clap::Args)]
 pub(super) struct ProtectArgs {
     /// Time between updates, which is what a failure can lose [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = args::duration)]
     every: Option<Duration>,
-    /// Whether a copy takes over by itself [default: manual]
+    /// Whether a failover starts by itself [default: manual]
     #[arg(long, value_name = "MODE", value_parser = ["auto", "manual"])]
     failover: Option<String>,
     /// Number of other hosts with a copy [default: 1]
@@ -37,24 +39,31 @@ pub(super) struct ProtectArgs {
     /// Delete the copies of all data without `x-standby`. Included paths are still backed up and moved
     #[arg(long, conflicts_with_all = ["every", "failover", "copies", "sync"])]
     off: bool,
-    /// Include the mounts at or below a path, or an external volume
-    #[arg(long, value_name = "PATH", value_parser = data_name)]
+    /// Same as `muster volume include`
+    #[arg(long, hide = true, value_name = "PATH", value_parser = data_name)]
     include: Vec<String>,
-    /// Leave a path out of backups, copies and moves. With a volume, turn off standby copies for all data of its services
-    #[arg(long, value_name = "PATH", value_parser = data_name)]
+    /// Same as `muster volume exclude`
+    #[arg(long, hide = true, value_name = "PATH", value_parser = data_name)]
     exclude: Vec<String>,
     #[command(flatten)]
-    witness: super::witness::WitnessArgs,
+    witness: WitnessOptions,
+    #[command(flatten)]
+    plan: PlanArgs,
+}
+
+/// Options of the commands that change which data has standby copies.
+#[derive(Debug, clap::Args)]
+pub(super) struct PlanArgs {
     /// Only show the plan
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
-    /// Do not wait for the first copies
+    /// Do not wait until the hosts have applied the change and made the first copies
     #[arg(short, long)]
     detach: bool,
-    /// Maximum time to wait for them
+    /// Maximum time to wait for the hosts
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
     timeout: Duration,
 }
@@ -76,20 +85,35 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
         choices: choices.collect(),
         ..Protect::default()
     };
-    let client = context.client();
-    let witness = args.witness.describe();
+    let witness = args.witness.change();
     if (witness.is_some() || args.no_sync) && !args.sync && request == Protect::default() {
         // On their own, `--witness` and `--no-sync` do not turn copies on.
-        let is_off =
-            client.protect(&Protect { dry_run: true, ..Protect::default() }).await?.changed;
-        request.copies = is_off.then_some(0);
+        request.copies = kept_off(context).await?;
     }
     let sync = (args.sync || args.no_sync).then_some(args.sync);
+    change(request, sync, witness, &args.plan, context).await
+}
+
+/// Returns the `copies` of a request that must not turn standby copies on, as any other request does.
+pub(super) async fn kept_off(context: &Context) -> Result<Option<u32>, CliError> {
+    let probe = Protect { dry_run: true, ..Protect::default() };
+    Ok(context.client().protect(&probe).await?.changed.then_some(0))
+}
+
+/// Shows the plan for a change of the settings, stores them, and waits for the hosts.
+pub(super) async fn change(
+    request: Protect,
+    sync: Option<bool>,
+    witness: Option<WitnessChange>,
+    args: &PlanArgs,
+    context: &Context,
+) -> CliResult {
+    let client = context.client();
     let change = Protect { dry_run: true, sizes: true, ..request.clone() };
-    let plan =
-        send(&ProtectSync { change, sync, witness: args.witness.is_wanted() }, context).await?;
+    let has_witness = witness.as_ref().map(WitnessChange::is_wanted);
+    let plan = send(&ProtectSync { change, sync, witness: has_witness }, context).await?;
     show_plan(&plan, context)?;
-    witness.iter().for_each(|change| context.printer.say(change));
+    witness.iter().for_each(|change| context.printer.say(&change.describe()));
     if args.dry_run {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
@@ -98,13 +122,19 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
             "the copies do not fit in `{}` on host `{}`",
             disk.mount, disk.host
         ))
-        .hint("free some space, or use `--exclude`"));
+        .hint("free some space, or leave data out with `muster volume exclude`"));
     }
     terminal::confirm(args.yes || !plan.changed && witness.is_none(), &context.printer).await?;
-    let witness = args.witness.apply(context).await?;
-    args.witness.report(&witness, context);
+    let witness = match witness {
+        Some(change) => change.apply(context).await?,
+        None => {
+            let current = client.witness().await?;
+            witness::warn_of_problems(&current, context);
+            current
+        }
+    };
     if plan.auto && witness.location.is_none() && client.nodes().await?.len() == 2 {
-        context.printer.warn("two hosts only fail over by themselves with `--witness`");
+        context.printer.warn("two hosts only fail over by themselves with a witness; set one with `muster volume witness`");
     }
     context.set_interrupt_hint("the hosts keep copying; run the command again to follow them");
     let request = ProtectSync { sync, ..request.into() };
@@ -113,7 +143,7 @@ pub(super) async fn run(args: ProtectArgs, context: &Context) -> CliResult {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
     let plan = follow(plan, request, args.timeout, context).await?;
-    finish(&plan, args.sync, context)
+    finish(&plan, sync == Some(true), context)
 }
 
 /// Older agents only have the route without `sync`.

@@ -1,0 +1,30 @@
+//! `muster volume include` and `muster volume exclude`.
+
+use super::protect::{self, PlanArgs};
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::errors::CliResult;
+use muster_api::Protect;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ChooseArgs {
+    #[command(flatten)]
+    plan: PlanArgs,
+    /// Paths or names of volumes. A path covers all mounts at or below it
+    #[arg(value_name = "PATH", required = true, value_parser = super::data_name)]
+    paths: Vec<String>,
+}
+
+pub(super) async fn run(
+    args: ChooseArgs,
+    is_included: bool,
+    project: &ProjectArgs,
+    context: &Context,
+) -> CliResult {
+    context.set_interrupt_hint("nothing was changed");
+    let mut request = Protect { copies: protect::kept_off(context).await?, ..Protect::default() };
+    for path in args.paths {
+        request.choices.insert(super::resolve(path, project, context).await?, is_included);
+    }
+    protect::change(request, None, None, &args.plan, context).await
+}

@@ -1,0 +1,182 @@
+//! `muster volume failover`.
+
+use std::collections::BTreeSet;
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::volume_users::WaitArgs;
+use crate::errors::{CliError, CliResult, Outcome};
+use crate::ui::{show, terminal};
+use muster_api::client::{Client, ClientError};
+use muster_api::{PromoteVolume, Protect, ProtectedSet, VolumePromoted};
+use muster_logic::volumes::aside;
+use muster_model::Liveness;
+
+/// Continue with the standby copies after a host or disk has failed
+///
+/// The services start on the host with the standby copy. Changes since the last update of that copy are only on the
+/// failed disk. If the disk returns, its data becomes a local copy, which `muster volume recover` can put back.
+#[derive(Debug, clap::Args)]
+pub(super) struct FailoverArgs {
+    /// Only show what would be lost
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long)]
+    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) wait: WaitArgs,
+    /// Name or path, as `muster volume ls` shows it; or an app or a failed host, for all of its data
+    #[arg(value_parser = super::data_name)]
+    pub(super) volume: String,
+    /// Host with the standby copy [default: the one that is in sync, or has the newest copy]
+    pub(super) host: Option<String>,
+}
+
+/// The previews of the failovers, and why other data of the same app or host cannot fail over.
+#[derive(Default)]
+struct Selection {
+    found: Vec<VolumePromoted>,
+    refused: Vec<CliError>,
+    /// Whether an app or a host was named. Its JSON is a list.
+    is_list: bool,
+}
+
+pub(super) async fn run(args: FailoverArgs, project: &ProjectArgs, context: &Context) -> CliResult {
+    if aside::split(&args.volume).is_some() {
+        let name = &args.volume;
+        return Err(CliError::user(format!("`{name}` is a local copy, not a standby copy"))
+            .hint(format!("put it back with `muster volume recover {name}`")));
+    }
+    fail_over(args, project, context).await
+}
+
+/// Like [`run`], but takes any name for that of a volume.
+pub(super) async fn fail_over(
+    args: FailoverArgs,
+    project: &ProjectArgs,
+    context: &Context,
+) -> CliResult {
+    context.set_interrupt_hint("nothing was changed");
+    let volume = super::resolve(args.volume, project, context).await?;
+    let preview = PromoteVolume { volume, host: args.host, dry_run: true };
+    let Selection { found, mut refused, is_list } = select(&preview, &context.client()).await?;
+    let print_json = |all: &[VolumePromoted]| match all {
+        [one] if !is_list => context.print_if_json(one),
+        all => context.print_if_json(&all),
+    };
+    if args.dry_run {
+        print_json(&found)?;
+        let mut shown = found.iter().filter(|_| !context.json);
+        shown.try_for_each(|one| context.printer.data(&describe(one)))?;
+        return outcome(refused);
+    }
+    if found.is_empty() {
+        return outcome(refused);
+    }
+    found.iter().for_each(|one| context.printer.say(&describe(one)));
+    if !refused.is_empty() {
+        let sets = show::count(refused.len(), "other set");
+        context.printer.warn(&format!("{sets} of volumes cannot fail over, and will keep waiting"));
+    }
+    for from in BTreeSet::from_iter(found.iter().map(|one| &one.from)) {
+        context.printer.say(&format!(
+            "later changes may only be on host `{from}`; make sure that it is off, or cut off from all clients"
+        ));
+    }
+    terminal::confirm(args.yes, &context.printer).await?;
+    context
+        .set_interrupt_hint("the volume may already be active on the other host; run `muster ps`");
+    let mut promoted = Vec::new();
+    for one in &found {
+        // Use the copy that was shown, even if another one is newer by now.
+        let (volume, host) = (one.volume.clone(), Some(one.host.clone()));
+        let request = PromoteVolume { volume, host, dry_run: false };
+        match context.client().promote_volume(&request).await.map_err(CliError::from) {
+            Ok(one) => promoted.push(one),
+            Err(error) if is_list => refused.push(error),
+            Err(error) => return Err(error),
+        }
+    }
+    print_json(&promoted)?;
+    for VolumePromoted { app, host, .. } in &promoted {
+        let subject =
+            if is_list { format!("the data of `{app}`") } else { "the volume".to_owned() };
+        context.printer.say(&format!("{subject} is now active on host `{host}`"));
+    }
+    for one in &promoted {
+        let volumes = one.volumes.iter().map(|volume| (volume, &one.host));
+        let from = Some(one.from.as_str());
+        refused.extend(args.wait.until_running(&one.app, volumes, from, context).await.err());
+    }
+    outcome(refused)
+}
+
+/// Previews the failover of a volume, or else those of the app or host with that name.
+async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, CliError> {
+    let error = match client.promote_volume(preview).await {
+        Ok(found) => return Ok(Selection { found: vec![found], ..Selection::default() }),
+        Err(error @ ClientError::Refused(_)) => error,
+        Err(error) => return Err(error.into()),
+    };
+    let name = &preview.volume;
+    // Older agents cannot list the sets.
+    let Ok(plan) = client.protect(&Protect { dry_run: true, ..Protect::default() }).await else {
+        return Err(error.into());
+    };
+    let has_app = |set: &ProtectedSet| set.apps.iter().any(|app| app.as_str() == name);
+    let sets = Vec::from_iter(plan.sets.iter().filter(|set| has_app(set) || set.host == *name));
+    if sets.is_empty() || plan.sets.iter().flat_map(|set| &set.data).any(|it| it.name == *name) {
+        return Err(error.into());
+    }
+    if !sets.iter().all(|set| has_app(set)) && !sets.iter().all(|set| set.host == *name) {
+        return Err(CliError::user(format!("`{name}` is both an app and a host"))
+            .hint("name a volume, as `muster volume ls` shows it"));
+    }
+    let (nodes, mut selection) =
+        (client.nodes().await?, Selection { is_list: true, ..Selection::default() });
+    let all = client.volumes().await?;
+    for set in sets {
+        let mut data = set.data.iter().filter(|data| data.included != Some(false));
+        let Some(first) = data.clone().next() else { continue };
+        let is_dead = nodes.iter().any(|it| it.name == set.host && it.liveness != Liveness::Alive);
+        let listed = all.hosts.iter().filter(|it| it.host == set.host).flat_map(|it| &it.volumes);
+        // Data in use only has a description if it is missing.
+        let missing = Vec::from_iter(listed.filter(|view| view.about.is_some()));
+        let has_failed =
+            is_dead || data.any(|data| missing.iter().any(|view| view.volume.name == data.name));
+        let request = PromoteVolume { volume: first.name.clone(), ..preview.clone() };
+        match client.promote_volume(&request).await {
+            Ok(found) => selection.found.push(found),
+            Err(error) if has_failed => selection.refused.push(error.into()),
+            Err(ClientError::Refused(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if selection.found.is_empty() && selection.refused.is_empty() {
+        return Err(CliError::user(format!("no data of `{name}` is on a failed host or disk"))
+            .hint(
+                "move data with `muster volume mv`, or with `muster host drain --with-volumes`",
+            ));
+    }
+    Ok(selection)
+}
+
+fn describe(found: &VolumePromoted) -> String {
+    let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
+    let (names, host) = (show::quoted_list(&found.volumes), &found.host);
+    let mut text = format!(
+        "{names} will continue on host `{host}` with the copy from {time}, which is {age} old"
+    );
+    if !found.in_sync.is_empty() {
+        let names = show::quoted_list(&found.in_sync);
+        text += &format!(
+            "; the copy of {names} is in sync and loses no commit, but any other data is up to {age} older"
+        );
+    }
+    text
+}
+
+fn outcome(errors: Vec<CliError>) -> CliResult {
+    if errors.is_empty() { Ok(Outcome::Done) } else { Err(CliError::all(errors)) }
+}
