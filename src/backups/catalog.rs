@@ -28,8 +28,8 @@ pub fn find<'s>(all: &'s [Snapshot], id: &str) -> Result<&'s Snapshot, ApiError>
     let mut matching = all.iter().filter(|one| id.len() >= ID_DIGITS_MIN && one.id.starts_with(id));
     let error = match (matching.next(), matching.next()) {
         (Some(snapshot), None) => return Ok(snapshot),
-        (Some(_), Some(_)) => format!("several snapshots begin with `{id}`"),
-        (None, _) => format!("there is no snapshot `{id}`"),
+        (Some(_), Some(_)) => format!("several backup ids begin with `{id}`"),
+        (None, _) => format!("there is no backup `{id}`"),
     };
     Err(ApiError::user(error).hint("run `muster backup ls` to see all backups"))
 }
@@ -49,7 +49,7 @@ pub fn mismatch(all: &[Snapshot], request: &RestoreVolumes) -> Option<String> {
             (*until < oldest.0).then(|| format!("the oldest is from {}", timestamp(oldest)))
         }
         (Err(_), None) => Some(format!(
-            "`{at}` is neither a snapshot nor a time such as `2h` or `2026-12-22T19:48:30Z`"
+            "`{at}` is neither the id of a backup nor a time such as `2h` or `2026-12-22T19:48:30Z`"
         )),
     }
 }

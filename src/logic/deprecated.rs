@@ -11,6 +11,14 @@ use crate::core::Core;
 use crate::view::ClusterView;
 use muster_model::{AppName, HostId, Scaling, ServiceName, Sizing};
 
+impl crate::volumes::protection::Blocker {
+    #[doc(hidden)]
+    #[deprecated = "use `remedy`"]
+    pub fn hint(&self, _: &muster_model::Protection) -> String {
+        self.remedy()
+    }
+}
+
 pub(crate) mod logic_core {
     #[doc(hidden)]
     #[deprecated = "renamed"]

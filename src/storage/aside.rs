@@ -124,7 +124,7 @@ async fn move_content_aside(
     }
     let volume = find(storage, name).await?;
     if volume.driver != "local" {
-        return Err(format!("cannot set volume `{name}` aside: it has a driver").into());
+        return Err(format!("cannot make a local copy of volume `{name}`: it has a driver").into());
     }
     // With options, the data is outside the volume and stays there.
     match volume.options.is_empty() {

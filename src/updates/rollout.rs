@@ -227,7 +227,7 @@ fn blocker(view: &ClusterView<'_>, winner: &SealedRevision, now: WallSeconds) ->
     // Other obstacles to a snapshot fail the submit, which raises an alert.
     let sources = Sources::of(view, winner, plan).unwrap_or_default();
     if let Some((name, reason)) = sources.unprotected() {
-        return Some(format!("a snapshot cannot include `{name}`: {reason}"));
+        return Some(format!("a local copy cannot include `{name}`: {reason}"));
     }
     if !sources.data.is_empty() && plan.open_runs().next().is_some() {
         return Some("a job is running".to_owned());

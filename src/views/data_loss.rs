@@ -32,7 +32,7 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
     });
     let services = BTreeSet::from_iter(replicas.map(|status| &status.replica.service));
     let anonymous = services.into_iter().map(|service| Advice {
-        message: format!("the anonymous volumes of `{service}` are set aside for 7 days, and the next `up` starts empty"),
+        message: format!("the anonymous volumes of `{service}` become local copies for 7 days, and the next `up` starts empty"),
         hint: Some("give a volume a name to keep it".to_owned()),
     });
     lost.into_iter().chain(anonymous).collect()

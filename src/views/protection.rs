@@ -132,7 +132,7 @@ pub fn plan(
             left_out: set
                 .blocker
                 .as_ref()
-                .map(|blocker| advise(blocker.to_string(), blocker.hint(settings))),
+                .map(|blocker| advise(blocker.to_string(), blocker.remedy())),
             done: set.apps().iter().all(|app| survey.is_applied(view, app)),
             host,
             ..ProtectedSet::default()
@@ -200,7 +200,7 @@ fn add_copies(
     if let Some(message) = obstacle(&shown.host) {
         return Err(advise(
             message,
-            "mount a regular folder or volume instead, or exclude it with `--exclude`",
+            "mount a regular folder or volume instead, or leave it out with `muster volume exclude`",
         ));
     }
     if let Some((name, _)) = on(&shown.host).find(|(_, found)| !found.exists) {
@@ -271,9 +271,7 @@ pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
     let current = Survey::of(view, Proposal::default());
     let refusal = match &set.blocker {
         Some(Blocker::PerReplica(_) | Blocker::Global(_) | Blocker::Driver(_)) => return None,
-        Some(blocker) => {
-            Some(advise(blocker.to_string(), blocker.hint(&protection::settings(view.state))))
-        }
+        Some(blocker) => Some(advise(blocker.to_string(), blocker.remedy())),
         // Followers cannot be updated mid-move. Skip them so that the move can still be cancelled.
         None if moves::unfinished(view).iter().any(|one| set.data.contains_key(&one.spec.name)) => {
             None
@@ -363,7 +361,7 @@ pub fn advice(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Advice> 
         let cause = set
             .blocker
             .as_ref()
-            .map(|blocker| (blocker.to_string(), blocker.hint(&settings)))
+            .map(|blocker| (blocker.to_string(), blocker.remedy()))
             .or(outdated);
         notes.extend(cause.map(|(reason, hint)| {
             advise(format!("some data gets no standby copy: {reason}"), hint)

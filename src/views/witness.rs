@@ -19,7 +19,7 @@ pub fn overview(view: &ClusterView<'_>) -> WitnessView {
                 WitnessProblem::Unreachable(reason) => reason.clone(),
                 WitnessProblem::NoPeerLease => {
                     format!(
-                        "the lease of `{}` is missing, stale or shows a takeover",
+                        "the lease of `{}` is missing, stale or shows a failover",
                         view.host_name(&report.peer)
                     )
                 }
@@ -40,7 +40,7 @@ pub fn findings(view: &ClusterView<'_>) -> Vec<Finding> {
         return Vec::new();
     };
     let remedy = format!(
-        "make `{location}` reachable, or set it again with `muster volume protect --witness`; until \
+        "make `{location}` reachable, or set it again with `muster volume witness`; until \
          then, the loss of the other host stops services with `failover: auto`"
     );
     problems.into_values().map(|found| Finding::problem("witness", found, remedy.clone())).collect()

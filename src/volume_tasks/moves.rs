@@ -120,14 +120,16 @@ impl<'a> VolumeMove<'a> {
         if !self.changes_host() {
             return Ok(());
         }
-        let add_hint = |error| match error {
+        let add_hint = |error| {
+            match error {
             Refused(error) if !replace && error.message.contains("already has a volume") => {
                 Refused(error.hint(format!(
-                    "`muster volume mv --replace` sets the copy on host `{}` aside",
+                    "`muster volume mv --replace` replaces the copy on host `{}`, and keeps it for 7 days",
                     self.to.name
                 )))
             }
             other => other,
+        }
         };
         for _ in 0..PASSES_MAX {
             let (start, mut total) = (Instant::now(), VolumeCopied::default());
@@ -222,7 +224,7 @@ impl<'a> VolumeMove<'a> {
         }
         if !is_path_name(volume) {
             return Ok(Some(format!(
-                "the old copy stays on host `{from}`; remove it with `muster volume rm --host \
+                "a local copy stays on host `{from}`; remove it with `muster volume rm --host \
                  {from} {volume}`"
             )));
         }
@@ -232,7 +234,7 @@ impl<'a> VolumeMove<'a> {
             all.hosts.iter().filter(|one| one.host == *from).flat_map(|one| &one.volumes);
         let place = if left.any(|view| view.volume.name == volume) { "" } else { ".old-…" };
         Ok(Some(format!(
-            "host `{from}` keeps the old copy as `{volume}{place}` until you remove it"
+            "host `{from}` keeps a local copy as `{volume}{place}` until you remove it"
         )))
     }
 }

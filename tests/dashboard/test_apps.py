@@ -151,7 +151,7 @@ class Apps(LabTest):
             expect_state(page, state)
 
         button(page, "Remove").click()
-        expect(page.get_by_role("dialog")).to_contain_text("anonymous volumes of idle are set aside")
+        expect(page.get_by_role("dialog")).to_contain_text("anonymous volumes of idle become local copies")
         page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
         page.get_by_label("Also delete its volumes").check()
         expect(page.get_by_role("dialog")).to_contain_text("volume idle-data")

@@ -80,7 +80,7 @@ impl Agent {
         views::sources::accept(&mut request, principal.member())?;
         if principal.member().is_some() {
             if request.snapshot.is_some() {
-                return Err(forbidden("only operators can take or restore snapshots"));
+                return Err(forbidden("only operators can use `--snapshot` and `--with-data`"));
             }
             if request.command.starts_with("volume ") {
                 return Err(forbidden("only operators can move or protect volumes"));

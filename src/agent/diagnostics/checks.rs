@@ -62,7 +62,7 @@ impl Checks for Agent {
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");
             let remedy = format!(
                 "run `muster volume protect --dry-run` to see if a path is in the way; failover also needs \
-                 {MEMBERS_MIN} to {MEMBERS_MAX} hosts, or two with `--witness`, and a second undrained host \
+                 {MEMBERS_MIN} to {MEMBERS_MAX} hosts, or two with a witness, and a second undrained host \
                  that can run its services"
             );
             all.push(Finding::warning("standby", found, remedy));
@@ -149,7 +149,7 @@ async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
     let check = |disk: String| {
         let space = muster_doctor::space_of(disk.as_ref())?;
         let found = format!("{} MiB free for data on `{disk}`", space.free >> 20);
-        let remedy = "free some space; `muster volume ls` lists old data that was set aside";
+        let remedy = "free some space; `muster volume ls` lists the local copies";
         match space.low_watermark() {
             low if space.free < low / 10 => Some(Finding::problem("data", found, remedy)),
             low if space.free < low => Some(Finding::warning("data", found, remedy)),

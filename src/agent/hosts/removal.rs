@@ -93,13 +93,13 @@ impl LostVolume {
         };
         let (when, then) = if self.needs_up { ("after `muster up`, ", "then ") } else { ("", "") };
         let standby = self.standby_on.as_ref();
-        let standby =
-            standby.map(|host| format!("; the standby copy on `{host}` is {then}set aside"));
+        let standby = standby
+            .map(|host| format!("; the standby copy on `{host}` {then}becomes a local copy"));
         // A standby copy is newer, and only gets its name when it is set aside.
         let aside =
             self.aside.as_ref().filter(|_| self.copy_on.is_none() && self.standby_on.is_none());
-        let aside = aside
-            .map(|name| format!("; `muster volume failover {name}` then puts older data back"));
+        let aside =
+            aside.map(|name| format!("; `muster volume recover {name}` then puts older data back"));
         let backup = self.restore_hint.as_ref().map(|hint| format!("; {hint}"));
         Change {
             action: muster_api::Action::Remove,

@@ -162,9 +162,7 @@ fn live_peer(core: &Core, is_removal: bool) -> Result<Option<HostId>, ApiError> 
     if members.len() > 1 && !is_removal {
         let message =
             format!("a witness is for two hosts, and this cluster has {}", members.len() + 1);
-        return Err(
-            ApiError::user(message).hint("leave out `--witness`: a majority of the hosts decides")
-        );
+        return Err(ApiError::user(message).hint("use no witness: a majority of the hosts decides"));
     }
     let only = members.keys().next().filter(|_| members.len() == 1);
     let peer = peer_of(core.state(), core.me()).or(only);

@@ -88,8 +88,12 @@ impl Task<'_> {
         let MovePreview { scope, plan } = preview.await?;
         // A copy that a move replaces expires, so only a user may decide that.
         if let Some(name) = scope.replaces.first() {
-            let hint = format!("`muster volume mv --replace {volume} {preferred}` sets it aside");
-            return Err(ApiError::user(format!("that host has an old copy of `{name}`")).hint(hint));
+            let hint = format!(
+                "`muster volume mv --replace {volume} {preferred}` replaces it, and keeps it for 7 days"
+            );
+            return Err(
+                ApiError::user(format!("that host has an outdated copy of `{name}`")).hint(hint)
+            );
         }
         if let Some(refusal) = plan.refusals.into_iter().next() {
             return Err(ApiError::user(refusal.message).hint_if(refusal.hint));

@@ -206,7 +206,7 @@ async fn replace_old_copy(
         move || Ok(space_of(&folder).is_some_and(|space| space.free < disk_usage(&folder).bytes));
     if blocking(is_short).await.map_err(|error| write_failure(&error))? {
         return Err(format!(
-            "this host has no space to keep its old copy of `{name}`; remove that with `muster \
+            "this host has no space to keep its outdated copy of `{name}`; remove that with `muster \
              volume rm --host HOST {name}`"
         )
         .into());

@@ -106,7 +106,7 @@ impl LocatedData {
                 let folder =
                     revision.data_spec(data).and_then(|(key, _)| revision.folder_of_volume(key));
                 let data = folder.as_ref().unwrap_or(data);
-                change.reason.push_str(&format!("; its data `{data}` is there"));
+                change.reason += &format!("; its data `{data}` is on `{}`", change.host);
             }
         }
         let advice = |note: &Note| Advice { message: note.to_string(), hint: note.hint() };

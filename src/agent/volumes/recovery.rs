@@ -94,7 +94,7 @@ fn prepare(
         }
         [..] => {
             return Err(ApiError::user(format!("several hosts have a volume `{name}`"))
-                .hint(format!("specify one of them: `muster volume failover {name} HOST`")));
+                .hint(format!("specify one of them: `muster volume recover {name} HOST`")));
         }
     };
     let mut targets = named(original);
@@ -129,7 +129,7 @@ impl Cluster {
     pub(crate) async fn recover(&self, name: &str, from: HostId) -> Result<(), ApiError> {
         tracing::info!(%from, "recovering data that was set aside");
         let (original, _) =
-            split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
+            split(name).ok_or_else(|| ApiError::user(format!("`{name}` is not a local copy")))?;
         let _permit = self.await_backup_lock().await?;
         // The volume may have moved during the wait.
         let users = self.core.query(|core| local_uses(&core.view())).await?.remove(original);

@@ -87,7 +87,7 @@ pub(crate) fn order(
     let current = view.state.winner(app).filter(|_| wanted == SnapshotRequest::Take);
     match current.and_then(|current| new_data(&view, current, &request.revision)) {
         Some(name) => Err(ApiError::user(format!(
-            "a snapshot cannot include `{name}`, because only the new version writes to it"
+            "a local copy cannot include `{name}`, because only the new version writes to it"
         ))
         .hint("mount it in the version that runs now, run `muster up`, and then update")),
         None => Ok(order),

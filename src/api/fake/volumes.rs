@@ -104,7 +104,8 @@ impl Volumes for FakeBackend {
                 .map(DatabaseSync::name)
                 .collect(),
             app: "shop".into(),
-            volumes: [request.volume.clone()].into(),
+            // A local copy goes back into the volume that it is named after.
+            volumes: request.volume.split(".old-").take(1).map(str::to_owned).collect(),
             volume: request.volume,
             host: HOSTS[1].to_owned(),
             from: HOSTS[0].to_owned(),

@@ -164,7 +164,7 @@ impl Fence {
             } else if !runs(item)
                 && unannounced.iter().any(|volume| mounts(view, item, |name| name == *volume))
             {
-                "waiting for the witness to record the takeover"
+                "waiting for the witness to record the failover"
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
                 continue;
             } else {

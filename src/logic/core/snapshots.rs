@@ -14,10 +14,10 @@ pub(super) fn hold_for_snapshots(desired: &mut [Desired<'_>], view: &ClusterView
     for item in desired {
         let plan = view.plans.get(&item.assignment.replica.app);
         let reason = match plan.and_then(|plan| plan.snapshot.as_ref()).map(|one| one.stage) {
-            Some(SnapshotStage::Stopping | SnapshotStage::Copying) => "stopped for a snapshot",
+            Some(SnapshotStage::Stopping | SnapshotStage::Copying) => "stopped for a local copy",
             Some(SnapshotStage::Failing) => "the update has failed; waiting for the rollback",
             Some(SnapshotStage::StoppingToRestore | SnapshotStage::Restoring) => {
-                "stopped while its snapshot is restored"
+                "stopped while its local copy is restored"
             }
             // A restore would undo what a job writes.
             Some(SnapshotStage::Trial)

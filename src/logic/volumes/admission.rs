@@ -174,9 +174,9 @@ fn lost_protection(view: &ClusterView<'_>, set: &DataSet) -> Option<Conflict> {
         Blocker::Undecided(_)
         | Blocker::External(_)
         | Blocker::Ambiguous(_)
-        | Blocker::Driver(_) => blocker.hint(&protection::settings(view.state)),
+        | Blocker::Driver(_) => blocker.remedy(),
         Blocker::Global(_) | Blocker::PerReplica(_) => {
-            format!("run `muster volume protect --exclude {volume}` first")
+            format!("run `muster volume exclude {volume}` first")
         }
     };
     Some(Conflict::Unprotected { volume, reason: blocker.to_string(), hint })

@@ -30,8 +30,7 @@ use muster_model::{
     placeholders,
 };
 
-const BLOCKED_HINT: &str =
-    "mount a plain folder, or leave it out with `muster volume protect --exclude`";
+const BLOCKED_HINT: &str = "mount a plain folder, or leave it out with `muster volume exclude`";
 
 /// The volumes to back up, and data of the same apps that is left out.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

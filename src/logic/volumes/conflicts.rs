@@ -50,20 +50,20 @@ pub enum Conflict {
     },
     /// It would follow a takeover that only this host knows of.
     #[error(
-        "this host cannot store the takeover of volume `{volume}`, because its disk rejects writes"
+        "this host cannot store the failover of volume `{volume}`, because its disk rejects writes"
     )]
     Unstored {
         /// Docker name of the volume.
         volume: String,
     },
     /// It moves a volume whose snapshot is being taken or restored.
-    #[error("volume `{volume}` cannot move during an update with a snapshot")]
+    #[error("volume `{volume}` cannot move during an update with `--snapshot`")]
     Snapshot {
         /// Docker name of the volume.
         volume: String,
     },
     /// It starts an app on data whose snapshot another app may still restore.
-    #[error("`{volume}` is part of an update of app `{app}` with a snapshot")]
+    #[error("`{volume}` is part of an update of app `{app}` with `--snapshot`")]
     SnapshotOfOtherApp {
         /// Docker name or path.
         volume: String,

@@ -19,7 +19,6 @@ use self::merge::Merger;
 pub(crate) use self::paths::choice;
 pub use self::paths::{is_disposable, is_host_path};
 use self::sets::Draft;
-pub(crate) use self::sets::choice_command;
 pub use self::sets::{Blocker, DataSet, EXTERNAL_OWNER};
 pub use super::running;
 use super::standby::default_anchor;

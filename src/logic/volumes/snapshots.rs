@@ -30,13 +30,13 @@ pub enum SnapshotError {
     #[error("app `{0}` is busy: {1}")]
     Busy(AppName, &'static str),
     /// The new version has not been ready yet, and a change would cancel its automatic rollback.
-    #[error("app `{0}` is in the middle of an update with a snapshot")]
+    #[error("app `{0}` is in the middle of an update with `--snapshot`")]
     OnTrial(AppName),
     /// `down` interrupted such an update. Holds the number of the revision to roll back to.
     #[error("app `{0}` was taken down before its new version was ready")]
     Interrupted(AppName, u64),
     /// A host would ignore the order.
-    #[error("host `{0}` runs an older version, which has no snapshots")]
+    #[error("host `{0}` runs an older version, which does not support `--snapshot`")]
     OldHost(String),
     /// A host with data is not alive.
     #[error("host `{0}` has data of the app, and is not responding")]
@@ -46,20 +46,20 @@ pub enum SnapshotError {
     Undecided {
         /// The path.
         path: String,
-        /// The command that decides, which depends on the cluster's settings.
+        /// The command that includes it.
         command: &'static str,
     },
     /// A managed folder cannot be replaced.
     #[error("`{0}` {1}")]
     Blocked(String, String),
     /// The app has no such snapshot.
-    #[error("app `{0}` has no such snapshot")]
+    #[error("app `{0}` has no local copy from before that update")]
     Unknown(AppName),
     /// A part of the snapshot was deleted or restored.
-    #[error("the snapshot of `{0}` no longer exists: it was restored or removed, or has expired")]
+    #[error("the local copy of `{0}` no longer exists: it was restored or removed, or has expired")]
     Deleted(String),
     /// Data is no longer on the host with its snapshot.
-    #[error("`{name}` has left host `{host}`, which has its snapshot")]
+    #[error("`{name}` has left host `{host}`, which has its local copy")]
     Moved {
         /// Docker name or path.
         name: String,
@@ -84,14 +84,14 @@ impl SnapshotError {
             Self::OldHost(_) => "upgrade muster on all hosts".to_owned(),
             Self::HostDown(_) => "bring the host back, and try again".to_owned(),
             Self::Undecided { path, command } => format!(
-                "run `{command} --include {path}` to have it in the snapshot, or use `--exclude`"
+                "run `{command} {path}` to have it in the local copy, or `exclude` it"
             ),
             Self::Blocked(path, _) => format!("to leave it out, set `x-standby: false` on the mount of `{path}`"),
             Self::Unknown(_) | Self::Deleted(_) => {
-                "`muster history` lists the remaining snapshots, and `muster restore` uses a backup".to_owned()
+                "`muster history` lists the remaining local copies, and `muster restore` uses a backup".to_owned()
             }
             Self::Moved { .. } => {
-                "roll back without `--with-data`, and run `muster volume failover` for each snapshot in `muster volume ls`"
+                "roll back without `--with-data`, and run `muster volume recover` for each local copy in `muster volume ls`"
                     .to_owned()
             }
         }
@@ -194,7 +194,7 @@ fn app_without_active_snapshot<'a>(
     let is_open = |stage| !matches!(stage, SnapshotStage::Trial | SnapshotStage::Failing);
     let is_ordered = winner.origin.snapshot.is_some() && plan.revision != *winner.id();
     if is_ordered || plan.active_snapshot().is_some_and(|progress| is_open(progress.stage)) {
-        return Err(SnapshotError::Busy(app.clone(), "a snapshot is being taken or restored"));
+        return Err(SnapshotError::Busy(app.clone(), "a local copy is being made or restored"));
     }
     Ok((winner, plan))
 }

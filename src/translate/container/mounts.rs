@@ -171,6 +171,18 @@ fn short_tmpfs(text: &str) -> Mount {
     Mount { target: target.to_owned(), read_only, source }
 }
 
+/// Returns true if a writable bind mount looks like files that the service only reads, rather than like its data.
+fn may_be_input(path: &str, mount: &Mount) -> bool {
+    let has_content = match std::fs::read_dir(path) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(_) => std::path::Path::new(path).is_file(),
+    };
+    let target = &mount.target;
+    let is_data =
+        target.starts_with("/var/lib/") || target.split('/').any(|name| name.ends_with("data"));
+    !mount.read_only && has_content && !is_data
+}
+
 /// Notes where replicas must run because of their mounts. Bind mounts, and most volumes, exist on
 /// one host only.
 fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
@@ -179,7 +191,7 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
         match &mount.source {
             MountSource::Bind { path, .. } if is_system_path(path) => {}
             MountSource::Bind { path, .. } if templates::varies_by_replica(scope, path) => {}
-            MountSource::Bind { path, .. } => binds.push((path, mount.read_only)),
+            MountSource::Bind { path, .. } => binds.push((path, may_be_input(path, mount))),
             MountSource::Volume { name, .. } => {
                 let spec = volumes::spec(scope.project, name);
                 let is_common = |spec: VolumeSpec| {
@@ -198,22 +210,19 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
         let may_be_read = binds
             .iter()
             .zip(&paths)
-            .find(|((_, read_only), path)| !read_only && path.starts_with("./") && path.len() > 2);
+            .find(|((_, is_input), path)| *is_input && path.starts_with("./") && path.len() > 2);
         if spread == Spread::EveryHost {
             scope.approximated("volumes", "bind mounts use the files of each host", "");
         } else {
             let paths = paths.iter().map(|path| format!("`{path}`")).collect::<Vec<_>>();
-            let verb = if paths.len() == 1 { "exists" } else { "exist" };
+            let verb = if paths.len() == 1 { "is" } else { "are" };
             let reason =
-                format!("{} {verb} on one host, so all replicas run there", paths.join(", "));
+                format!("{} {verb} kept on one host, so all replicas run there", paths.join(", "));
             let remedy = match may_be_read {
                 Some((_, path)) => &format!(
                     "if the service only reads `{path}`, add `:ro`, so that it can run on any host"
                 ),
-                None => {
-                    "use a named volume for data, and `configs` or the image for files that \
-                         do not change"
-                }
+                None => "run `muster volume protect` to keep standby copies of data on other hosts",
             };
             scope.approximated("volumes", reason, remedy);
         }

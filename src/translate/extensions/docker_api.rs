@@ -85,7 +85,7 @@ pub(crate) fn convert(scope: &mut Scope<'_>, container: &ContainerSpec) -> Optio
     }
     if HEALERS.contains(&program) && mode != Mode::ReadOnly {
         let reason = format!(
-            "`{program}` also restarts healthy containers that were paused for a standby copy or a snapshot"
+            "`{program}` also restarts healthy containers that were paused for a standby copy or a local copy"
         );
         scope.approximated(
             "image",

@@ -94,7 +94,7 @@ fn each_obstacle_prevents_the_move_and_is_named() {
             |it| it.change(1, |facts| _ = facts.missing_data.insert("x".into(), DataLoss::new(""))),
             "is missing data",
         ),
-        (|it| has_acted(it, 1, 0), "has not set the old data aside"),
+        (|it| has_acted(it, 1, 0), "has not turned its outdated data into a local copy"),
         (|it| has_acted(it, 2, 0), "once the app has no update"),
         (|it| it.kill(2), "other hosts are unreachable"),
         (|it| it.change(3, |facts| facts.fails_back = false), "muster on `name3` is upgraded"),

@@ -34,9 +34,10 @@ pub(crate) fn check(
         2 if has_witness => return Ok(()),
         MEMBERS_MIN..=MEMBERS_MAX => return Ok(()),
         0 | 1 => ("a single host".to_owned(), "add two hosts, or one and a witness"),
-        2 => {
-            ("two hosts without a witness".to_owned(), "add `--witness LOCATION`, or a third host")
-        }
+        2 => (
+            "two hosts without a witness".to_owned(),
+            "run `muster volume witness LOCATION`, or add a third host",
+        ),
         _ => (format!("more than {MEMBERS_MAX} hosts"), "leave out `--sync` for ordinary copies"),
     };
     Err(ApiError::user(format!("`--sync` is declined: {cluster} cannot fail over")).hint(hint))

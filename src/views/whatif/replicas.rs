@@ -169,9 +169,7 @@ fn dependents(outage: &Outage<'_>, replica: &ReplicaId) -> String {
 fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
     let quorum = match (outage.view.hosts.len(), label(outage.view.state, ID_LABEL)) {
         (2, Some(_)) => WITNESS_REMEDY.to_owned(),
-        (2, None) => {
-            "automatic failover needs a third host, or `muster volume protect --witness`".to_owned()
-        }
+        (2, None) => "automatic failover needs a third host, or `muster volume witness`".to_owned(),
         _ => format!(
             "automatic failover needs {MEMBERS_MIN} to {MEMBERS_MAX} hosts, of which a majority survives"
         ),

@@ -128,7 +128,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     assert_eq!(shop.log(), "one two");
 
     let replaced = shop.await_volume(&first, "replaced by another copy; deleted in 6 days");
-    shop.run(&format!("volume promote -y {replaced}")).success();
+    shop.run(&format!("volume recover -y {replaced}")).success();
     assert_eq!(shop.log(), "one");
     let newer = shop.await_volume(&first, "replaced by another copy");
     shop.run(&format!("volume promote -y {newer}")).success();
@@ -189,7 +189,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.switch_off_h2();
     shop.assert_refused("node rm h2", "muster volume failover h2");
     shop.run("scale --detach db=0").success();
-    shop.run("volume promote -y shop_data").success();
+    shop.run("volume failover -y shop_data").success();
     wait_for("the takeover needs no container", SHORT_TIMEOUT, || {
         cluster.exec("h1", &["grep", "one", "/var/lib/docker/volumes/shop_data/_data/log"]).code
             == 0
@@ -210,6 +210,6 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.run("node rm --force h2").success();
     let copy = shop.await_volume("h1", "standby copy from a lost host");
     shop.await_volume("h1", "in use");
-    shop.run(&format!("volume promote -y {copy}")).success();
+    shop.run(&format!("volume recover -y {copy}")).success();
     assert_eq!(shop.log(), "one two three");
 }

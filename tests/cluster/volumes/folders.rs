@@ -116,7 +116,7 @@ fn await_marker(cluster: &Cluster, host: &str, current: &str) {
 fn shared_folders_move_together_and_are_restored() {
     let cluster = &setup_all_kinds(&["busybox:1", RESTIC]);
     let mv = "MUSTER volume mv './notes/my data' h2";
-    sh(cluster, "h1", mv).assert_exit(1, "--off --include /srv/media");
+    sh(cluster, "h1", mv).assert_exit(1, "muster volume include /srv/media");
     sh(cluster, "h1", &format!("MUSTER volume protect -y --off {CHOICES}")).success();
     sh(cluster, "h2", "mkdir uploads && echo theirs >uploads/x").success();
     sh(cluster, "h1", &format!("{mv} --replace")).assert_exit(1, "`/srv/uploads` already exists");
@@ -143,7 +143,7 @@ fn shared_folders_move_together_and_are_restored() {
         sh(cluster, "h1", &format!("MUSTER restore -y -p {app}")).success();
     }
     assert_all(cluster, "h2", "second");
-    sh(cluster, "h2", "MUSTER volume promote -y notes/notes.db.old-* && grep third notes/notes.db")
+    sh(cluster, "h2", "MUSTER volume recover -y notes/notes.db.old-* && grep third notes/notes.db")
         .success();
 
     sh(cluster, "h2", "MUSTER volume mv /srv/uploads h1 --replace").success();
@@ -173,7 +173,7 @@ fn shared_folders_fail_over_together_in_both_directions() {
         sh(cluster, from, &protect).success();
         write_all(cluster, from, "late");
         cluster.control(&["kill", from]);
-        let promote = "MUSTER volume promote -y /srv/uploads";
+        let promote = "MUSTER volume failover -y /srv/uploads";
         wait_for("the host counts as dead", LONG_TIMEOUT, || {
             sh(cluster, to, &format!("{promote} --dry-run")).code == 0
         });
@@ -386,9 +386,7 @@ fn removed_app_returns_to_its_folder_without_disturbing_the_other() {
     let prepare = "mkdir -p uploads notes/data && echo mine | tee uploads/x >notes/data/x";
     let cluster = &setup(&["busybox:1"], prepare, &[("gallery", &gallery), ("notes", &notes)]);
     let run = |line: &str| sh(cluster, "h1", line).success();
-    run(
-        "MUSTER volume protect -y --off --include /srv/uploads && MUSTER volume mv /srv/uploads h2",
-    );
+    run("MUSTER volume include -y /srv/uploads && MUSTER volume mv /srv/uploads h2");
     run("MUSTER down -v -p notes && MUSTER volume mv /srv/uploads h1");
     sh(cluster, "h1", "cd notes && MUSTER up")
         .assert_exit(1, "`/srv/notes/data`, which is on `h2`");
@@ -477,13 +475,8 @@ fn external_volume_survives_down_and_prune_after_a_move() {
         &format!("docker volume create photos && echo mine >{photo}"),
         &[("cache", &file)],
     );
-    sh(cluster, "h1", "MUSTER volume mv photos h2").assert_exit(1, "--include photos");
-    sh(
-        cluster,
-        "h1",
-        "MUSTER volume protect -y --off --include photos && MUSTER volume mv photos h2",
-    )
-    .success();
+    sh(cluster, "h1", "MUSTER volume mv photos h2").assert_exit(1, "muster volume include photos");
+    sh(cluster, "h1", "MUSTER volume include -y photos && MUSTER volume mv photos h2").success();
     sh(
         cluster,
         "h2",

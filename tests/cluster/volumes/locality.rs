@@ -120,7 +120,7 @@ fn check_external_volume(cluster: &Cluster) {
     fill(cluster, "h3", "family-photos");
     let plan = cluster.muster_in("h1", &folder, &["plan"]);
     assert_eq!(plan.code, 2, "{plan:?}");
-    assert!(plan.stdout.contains("h3     new; its data `family-photos` is there"), "{plan:?}");
+    assert!(plan.stdout.contains("h3     new; its data `family-photos` is on `h3`"), "{plan:?}");
     cluster.muster_in("h1", &folder, &["up"]).success();
     assert_eq!(cluster.host_of("photos"), "h3");
     cluster.muster("h2", &["scale", "-p", "photos", "photos=2"]).success();

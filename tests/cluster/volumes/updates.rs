@@ -84,7 +84,7 @@ fn failed_migration_loses_no_confirmed_row() {
 
     shop.run("MIGRATION='DELETE FROM log; COMMIT; SELECT pg_sleep(600)' MUSTER up -d --snapshot")
         .success();
-    shop.run("MUSTER restart").assert_exit(1, "in the middle of an update with a snapshot");
+    shop.run("MUSTER restart").assert_exit(1, "in the middle of an update with `--snapshot`");
     wait_for("the new version has started", LONG_TIMEOUT, || {
         shop.run(
             "MUSTER exec -T db psql -U postgres -c 'TABLE pg_stat_activity' | grep 'pg_sleep(600'",

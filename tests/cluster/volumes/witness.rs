@@ -12,7 +12,7 @@ const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const RCLONE: &str = "rclone=1.73.3";
 const SHARE: &str = "/var/lib/muster/nas";
 const SECRET: &str = "the-secret-key-of-it";
-const SET: &str = "MUSTER volume protect -y --detach --witness";
+const SET: &str = "MUSTER volume witness -y";
 /// Longer than a takeover.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(26);
 

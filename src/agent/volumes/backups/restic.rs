@@ -181,7 +181,7 @@ impl<'r> Restic<'r> {
         Err(ResticError::Incomplete(match self.run(&forget).await {
             Ok(_) => reason,
             Err(error) => {
-                format!("{reason}; cannot remove the incomplete snapshot `{}`: {error}", saved.id)
+                format!("{reason}; cannot remove the incomplete backup `{}`: {error}", saved.id)
             }
         }))
     }

@@ -281,7 +281,7 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
         // An automatic rollback would undo the restore.
         if is_on_trial(&view, [name]) {
             return Err(ApiError::user(format!(
-                "volume `{name}` is part of an update with a snapshot"
+                "volume `{name}` is part of an update with `--snapshot`"
             ))
             .hint("try again once that update has succeeded or was rolled back"));
         }

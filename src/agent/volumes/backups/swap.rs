@@ -216,7 +216,8 @@ impl Agent {
     pub(crate) async fn check_last_swap(&self) -> Result<(), String> {
         match self.current_swap().await? {
             Some(_) => {
-                Err("the data replaced by the last restore has not been set aside yet".to_owned())
+                Err("the data replaced by the last restore has not become a local copy yet"
+                    .to_owned())
             }
             None => Ok(()),
         }

@@ -41,7 +41,7 @@ impl Agent {
         let mut restored = Vec::new();
         for (name, copy) in copies {
             let Some(copy) = copy else {
-                return Ok(Err(format!("the snapshot of `{name}` no longer exists")));
+                return Ok(Err(format!("the local copy of `{name}` no longer exists")));
             };
             if let Err(reason) = plain_folder(&self.storage, name).await {
                 return Ok(Err(format!("volume `{name}`: {reason}")));

@@ -52,7 +52,7 @@ impl Cluster {
         };
         copy.await.map_err(|Failure { reason, .. }| {
             ApiError::cluster(format!(
-                "cannot take a snapshot on host `{}`: {reason}",
+                "cannot make a local copy on host `{}`: {reason}",
                 self.settings.name
             ))
             .hint("try again once that is resolved; the app was not changed")
@@ -127,7 +127,7 @@ impl Cluster {
             storage.remove_volume(&name).await?;
         }
         if storage.volume(&name).await?.is_some() {
-            return Err(format!("the snapshot needs the name `{name}`, which is taken").into());
+            return Err(format!("the local copy needs the name `{name}`, which is taken").into());
         }
         let (_, folder) = aside::create(storage, copy.original, Reason::Snapshot, at).await?;
         rename(content(copy.original, copy.to.clone()).await?, folder).await?;

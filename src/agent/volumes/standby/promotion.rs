@@ -106,12 +106,10 @@ fn prepare(
         {
             let pinned = view.plans.get(&down.app).and_then(|plan| plan.pins.get(name));
             let hint = match pinned.is_some_and(|host| !view.state.is_removed(host)) {
-                true => {
-                    "start it with `muster up -d` or `muster rollback -d`, and promote the copy then"
-                }
+                true => "start it with `muster up -d` or `muster rollback -d`, and then fail over",
                 false => {
-                    "its host was removed, so `muster up` starts empty, and sets the copy aside; \
-                     then promote each part that `muster volume ls` lists"
+                    "its host was removed, so `muster up` starts empty, and turns the standby copy into \
+                     local copies; put those back with `muster volume recover`"
                 }
             };
             return Err(
@@ -223,12 +221,12 @@ pub(crate) fn advice(
         } else if group.rules.auto && members < MEMBERS_MIN && label(view.state, ID_LABEL).is_none()
         {
             let message = format!(
-                "with {members} hosts, the copy of volume `{name}` cannot take over by itself, \
+                "with {members} hosts, the copy of volume `{name}` cannot fail over by itself, \
                  since no majority is left after a failure"
             );
             let hint = format!(
                 "if a host fails permanently, run `muster volume failover {name}`, or add a third \
-                 host or a witness (`muster volume protect --witness`)"
+                 host or a witness (`muster volume witness`)"
             );
             all.push(Advice { message, hint: Some(hint) });
         }

@@ -18,7 +18,7 @@ endpoints! {
     impl Backend {
         /// Copies most of an app's data while it runs, so that a submit with a snapshot only stops it briefly. Fails
         /// if a host has no room.
-        fn prepare_snapshot(app: &AppName, request: PrepareSnapshot) -> SnapshotPlan, unsupported: "take snapshots" {
+        fn prepare_snapshot(app: &AppName, request: PrepareSnapshot) -> SnapshotPlan, unsupported: "make local copies" {
             POST "/v1/apps/{app}/snapshot", Change, timeout: COPY_TIMEOUT;
         }
         /// Copies an image to the hosts that run a service, so that it is there when a snapshot has stopped the app.

@@ -21,7 +21,7 @@ endpoints! {
     }
 }
 
-/// `muster volume protect --witness`. Credentials that are left out keep their values, unless the location changes.
+/// `muster volume witness`. Credentials that are left out keep their values, unless the location changes.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetWitness {
     /// An absolute path, an address such as `s3:https://host/bucket`, or `none` to remove the witness.

@@ -47,16 +47,16 @@ pub(super) fn of_path(
     deployment: &Deployment,
     path: &str,
 ) -> Option<Gap> {
-    let exclude = format!("leave it out with `muster volume protect --exclude {path}`");
+    let exclude = format!("leave it out with `muster volume exclude {path}`");
     Some(match choice(&settings(view.state), revision, path) {
         _ if is_host_path(path) => return None,
         _ if deployment.placement.shared.contains_key(path) => Gap::accepted(SHARED),
         _ if deployment.backup.volumes.skip => Gap::accepted(EXCLUDED),
-        Some(false) => Gap::accepted("`x-standby` or `muster volume protect` excludes it"),
+        Some(false) => Gap::accepted("`x-standby` or `muster volume exclude` leaves it out"),
         None if is_disposable(revision, path) => Gap::accepted("it is temporary"),
         None => Gap {
             reason: "it is outside the project's folders, and nobody has included or excluded it",
-            remedy: Some(format!("{exclude}, or back it up with `--include`")),
+            remedy: Some(format!("{exclude}, or back it up with `muster volume include`")),
         },
         Some(true) => Gap {
             reason: "muster does not manage it, for example because each replica has its own",

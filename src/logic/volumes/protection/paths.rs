@@ -2,7 +2,7 @@
 //!
 //! 1. Paths of the operating system stay behind.
 //! 2. A path in a managed folder is part of that folder.
-//! 3. The Compose file decides, then `volume protect --include` and `--exclude`.
+//! 3. The Compose file decides, then `volume include` and `volume exclude`.
 //! 4. Paths in the project folder are managed, and so are those that muster has managed or moved before.
 
 use std::collections::BTreeMap;

@@ -93,20 +93,14 @@ pub enum Blocker {
     Ambiguous(String),
 }
 
-/// Returns the command that includes or excludes data without turning standby copies on or off.
-pub(crate) fn choice_command(settings: &Protection) -> &'static str {
-    if settings.standby.is_some() { "muster volume protect" } else { "muster volume protect --off" }
-}
-
 impl Blocker {
     /// Returns what to do about it.
-    pub fn hint(&self, settings: &Protection) -> String {
-        let command = choice_command(settings);
+    pub fn remedy(&self) -> String {
         match self {
             Self::Undecided(path) => format!(
-                "run `{command} --include {path}`, or use `--exclude` if the services can run without its content"
+                "run `muster volume include {path}`, or `exclude` it if the services can run without its content"
             ),
-            Self::External(name) => format!("run `{command} --include {name}`"),
+            Self::External(name) => format!("run `muster volume include {name}`"),
             Self::Driver(_) => "use a regular volume, a folder or a file server".to_owned(),
             Self::Global(_) | Self::PerReplica(_) => {
                 "rely on backups, or on the service's own replication".to_owned()

@@ -117,7 +117,7 @@ fn new_mount_cannot_end_existing_copies() {
     let file = |mounts: &[Mount]| choosing(shop(1, mounts), DATA, DataChoice::Include);
     cluster.deploy(Revision::clone(&up(&cluster, file(&[bind(DATA)]), &[]).revision));
     let refused = up(&cluster, file(&[bind(DATA), bind("/media")]), &[]).conflicts;
-    assert!(refused[0].hint().contains("--include /media"), "{refused:?}");
+    assert!(refused[0].hint().contains("volume include /media"), "{refused:?}");
     let outer = choosing(file(&[bind(DATA), bind(PROJECT)]), PROJECT, DataChoice::Include);
     assert!(up(&cluster, outer, &[]).conflicts[0].to_string().contains("would become a part of"));
 }

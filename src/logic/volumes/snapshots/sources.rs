@@ -6,7 +6,7 @@ use super::SnapshotError;
 use crate::view::ClusterView;
 use crate::volumes::copyable::skip_reason;
 use crate::volumes::folders::{anonymous_volumes, host_of};
-use crate::volumes::protection::{Proposal, Survey, choice_command, is_host_path, settings};
+use crate::volumes::protection::{Proposal, Survey, is_host_path};
 use muster_model::{
     Deployment, HostId, MountSource, Plan, Reach, Replicas, Revision, SealedRevision, ServiceName,
     is_path_name, is_within,
@@ -114,7 +114,7 @@ impl Sources {
                 "each replica has its own"
             }
             None if undecided.contains(&path) => {
-                let command = choice_command(&settings(view.state));
+                let command = "muster volume include";
                 return Err(SnapshotError::Undecided { path, command });
             }
             None => EXCLUDED,

@@ -160,7 +160,7 @@ fn snapshot_has_the_data_that_services_write_to() {
     let read_only = |mount| Mount { read_only: true, ..mount };
     check(&[volume("data"), volume("cache"), read_only(volume("models"))], Ok("shop_data"));
     check(&[bind("/var/run/docker.sock"), read_only(bind("/media"))], Ok(""));
-    let (path, command) = ("/media".to_owned(), "muster volume protect --off");
+    let (path, command) = ("/media".to_owned(), "muster volume include");
     check(&[bind("/media")], Err(SnapshotError::Undecided { path, command }));
 }
 

@@ -53,10 +53,15 @@ fn backup_is_complete_and_from_one_moment_without_restarts() {
     };
     await_writes_after(0);
 
-    assert_prints(cluster, "MUSTER backup run", 3, &["--exclude /srv/uploads", "/srv/scratch"]);
-    assert_prints(cluster, "MUSTER backup ls", 0, &["--exclude /srv/uploads"]);
+    assert_prints(
+        cluster,
+        "MUSTER backup run",
+        3,
+        &["volume exclude /srv/uploads", "/srv/scratch"],
+    );
+    assert_prints(cluster, "MUSTER backup ls", 0, &["volume exclude /srv/uploads"]);
     inside(cluster, "shop", "echo photo >/uploads/photo");
-    let choose = "MUSTER volume protect -y --off --include /srv/uploads --exclude /srv/scratch";
+    let choose = "MUSTER volume include -y /srv/uploads && MUSTER volume exclude -y /srv/scratch";
     sh(cluster, choose).success();
     cluster.await_settled("h1", "shop");
 

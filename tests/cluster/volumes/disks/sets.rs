@@ -52,15 +52,15 @@ fn data_of_an_app_is_copied_at_one_moment_and_promoted_by_one_command() {
     let copies = "docker volume ls -q | grep -v folder-data | grep -c standby";
     assert_eq!(sh(cluster, "h2", copies).success(), "1");
     await_output(cluster, "h2", "MUSTER volume ls | grep standby", "`gallery_rows`");
-    sh(cluster, "h2", "MUSTER volume promote -y gallery").assert_exit(1, "is on a failed host");
+    sh(cluster, "h2", "MUSTER volume failover -y gallery").assert_exit(1, "is on a failed host");
     sh(cluster, "h2", "MUSTER node rm h1").assert_exit(1, "`muster host drain --with-volumes h1`");
 
     cluster.control(&["kill", "h1"]);
     cluster.await_alive("h2", 1);
-    await_output(cluster, "h2", "MUSTER volume promote --dry-run gallery", "`gallery_rows` will");
+    await_output(cluster, "h2", "MUSTER volume failover --dry-run gallery", "`gallery_rows` will");
     let (row, file) = copied(cluster, "h2").expect("the copy is complete");
     assert!(row <= file, "row {row} has no file: the last one is {file}");
-    sh(cluster, "h2", "MUSTER volume promote -y h1").success();
+    sh(cluster, "h2", "MUSTER volume failover -y h1").success();
     await_gallery(cluster, "h2");
     other.assert_runs("h2", "one");
 }
