@@ -102,13 +102,13 @@ those that it can see in the file, and `up` the others.
 | a service opens none of its `ports` | fails `up` after ten minutes, and keeps it running | exit code 0 means that the app serves |
 | an update fails | [restores the previous version](../guides/updates.md#when-an-update-fails) | the app stays up |
 | you remove a service from the file | removes its containers, and keeps its volumes | the file describes the whole app |
-| you delete a folder or volume that a service has used, without `down -v` | [waits for it](../guides/disks.md) until you run `muster volume forget` | a missing disk looks the same |
+| you delete a folder or volume that a service has used, without `down -v` | [waits for it](../guides/data.md#when-a-disk-is-missing) until you run `muster volume forget` | a missing disk looks the same |
 | `down` or `rm` leaves an anonymous volume | keeps it for 7 days | no container would mount it again |
 | you edit a file that is mounted read-only | sends it with the next `up`, which replaces the container unless it has [`x-reload`](../guides/configs-and-secrets.md#without-replacing-containers). `restart` only warns | the container may be on another machine |
 | a service writes to a single file of a laptop, or to nested folders | mounts a text file read-only, and refuses the rest | each folder becomes one volume. Mount the outer one |
 | a service mounts a file of such a folder on its own, read-only | sends the laptop's version with each `up`, and refuses a database file | the cluster cannot tell whether you or a service edits it. Mount the folder |
 | `run --volume` names a folder of a laptop | refuses it | no host has that folder. Use `muster cp` |
-| you edit a laptop's folder that a service writes to | [does not copy it again](../guides/data.md#folders-of-a-laptop) | that would overwrite its data |
+| you edit a laptop's folder that a service writes to | [does not copy it again](bind-mounts.md#folders-of-a-laptop) | that would overwrite its data |
 
 ## Scripts that use `docker`
 

@@ -21,7 +21,7 @@ list. `make docs` writes this page from the program.
 
 `muster check` prints the verdicts for your file. A verdict can also depend on the value. A key that is not listed has
 the verdict of the key above it. `*` stands for a name that the file chooses. [Extension keys](extensions.md) and
-[templates](../guides/databases.md#templates) such as `{{.Task.Slot}}` have their own pages.
+[templates](data.md#templates) such as `{{.Task.Slot}}` have their own pages.
 ";
 
 const EXPORT: &str = "\
