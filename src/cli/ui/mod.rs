@@ -14,5 +14,7 @@ pub(crate) mod progress_line;
 pub(crate) mod reconnect;
 pub(crate) mod show;
 pub(crate) mod slow;
+mod table;
 pub(crate) mod terminal;
 pub(crate) mod text_file;
+pub(crate) mod wrap;

@@ -1,6 +1,6 @@
 //! Writes to the terminal; nothing else does. Data goes to standard output, and messages to
 //! standard error. Output is understandable without colours, and control characters from outside
-//! are escaped.
+//! are escaped. On a terminal, messages wrap at spaces.
 
 mod text;
 
@@ -12,7 +12,7 @@ use serde::Serialize;
 
 pub(crate) use self::text::file;
 pub use self::text::{Paint, block, coloured, line, uncoloured};
-use super::console;
+use super::{console, wrap};
 use crate::errors::{CliError, Kind};
 use muster_model::TerminalSize;
 
@@ -74,6 +74,11 @@ impl Printer {
         self.write(&text::block(text))
     }
 
+    /// Like [`Self::data`], for sentences, which wrap on a terminal.
+    pub(crate) fn prose(&self, text: &str) -> Result<(), CliError> {
+        self.write(&fit(text::block(text), stdout_width()))
+    }
+
     /// Like [`Self::data`], but keeps tabs.
     pub(crate) fn tab_separated(&self, text: &str) -> Result<(), CliError> {
         self.write(&text.split('\t').map(text::block).collect::<Vec<_>>().join("\t"))
@@ -121,14 +126,14 @@ impl Printer {
     /// Prints a message of one line.
     pub fn say(&self, text: &str) {
         if self.level >= Level::Normal {
-            self.write_stderr(&text::message(text));
+            self.write_stderr(text::message(text));
         }
     }
 
     /// Prints a text of several lines, such as a table.
     pub fn say_lines(&self, text: &str) {
         if self.level >= Level::Normal {
-            self.write_stderr(&text::block(text));
+            self.write_stderr(text::block(text));
         }
     }
 
@@ -143,14 +148,14 @@ impl Printer {
         // Ignore a closed terminal; reading the answer will fail.
         let _ = self.bars.suspend(|| {
             let mut out = anstream::stderr();
-            write!(out, "{}", text::block(question)).and_then(|()| out.flush())
+            write!(out, "{}", fit(text::block(question), stderr_width())).and_then(|()| out.flush())
         });
     }
 
     /// Prints a message with `--verbose`.
     pub fn detail(&self, text: &str) {
         if self.level >= Level::Verbose {
-            self.write_stderr(&text::message(&Paint::Dim.on(text)));
+            self.write_stderr(text::message(&Paint::Dim.on(text)));
         }
     }
 
@@ -169,7 +174,7 @@ impl Printer {
             }
             Kind::User | Kind::Usage | Kind::Cluster | Kind::Interrupted => {}
         }
-        self.write_stderr(&format_error(error));
+        self.write_stderr(format_error(error));
     }
 
     /// Removes the progress bars.
@@ -184,9 +189,18 @@ impl Printer {
     }
 
     /// Writes formatted text to standard error.
-    fn write_stderr(&self, text: &str) {
+    fn write_stderr(&self, text: String) {
+        let text = fit(text, stderr_width());
         // Ignore a closed terminal.
         let _ = self.bars.suspend(|| writeln!(anstream::stderr(), "{text}"));
+    }
+}
+
+/// Wraps formatted text for a terminal. Other output stays as it is.
+fn fit(text: String, width: Option<u16>) -> String {
+    match width {
+        Some(width) => wrap::message(&text, width.into()),
+        None => text,
     }
 }
 

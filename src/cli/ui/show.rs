@@ -3,17 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use comfy_table::presets::NOTHING;
-use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
-
 use super::printer::{self, Paint};
+pub(crate) use super::table::{Column, table, table_if_any};
+use super::wrap;
 use muster_api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceView};
 use muster_model::{
     AppName, Health, Liveness, Phase, PortMode, PublishedPort, ReplicaId, Stage, folder_of_key,
 };
-
-/// Space between two columns.
-const COLUMN_GAP: u16 = 3;
 
 /// Actions with their colours, in the order of a summary.
 const ACTIONS: [(&str, Paint); 7] = [
@@ -26,98 +22,6 @@ const ACTIONS: [(&str, Paint); 7] = [
     ("wait", Paint::Magenta),
 ];
 const RELOAD: &str = "reload";
-
-/// A column of a table.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Column<'t> {
-    title: &'t str,
-    /// Whether its text can wrap.
-    wraps: bool,
-    /// Columns with the highest rank are left out first on a narrow terminal. 0 is always shown.
-    rank: u8,
-}
-
-impl<'t> Column<'t> {
-    /// Creates a column that is always shown on one line.
-    pub(crate) const fn new(title: &'t str) -> Self {
-        Self { title, wraps: false, rank: 0 }
-    }
-
-    /// Creates a column whose text can wrap.
-    pub(crate) const fn wrapping(title: &'t str) -> Self {
-        Self { title, wraps: true, rank: 0 }
-    }
-
-    /// Makes the column optional on narrow terminals.
-    pub(crate) const fn optional(mut self, rank: u8) -> Self {
-        self.rank = rank;
-        self
-    }
-}
-
-/// Formats a table without lines, like Docker. To fit into `width`, it first drops optional columns
-/// and then wraps text.
-pub(crate) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<u16>) -> String {
-    // A cell is always a single line.
-    let rows: Vec<Vec<String>> =
-        rows.iter().map(|row| row.iter().map(|cell| printer::line(cell)).collect()).collect();
-    let needed: Vec<usize> = (0..columns.len())
-        .map(|index| {
-            let cells = rows.iter().map(|row| row[index].as_str());
-            let all = cells.chain([columns[index].title]);
-            let width = |text: &str| match columns[index].wraps {
-                true => text.split(' ').map(|word| word.chars().count()).max().unwrap_or_default(),
-                false => text.chars().count(),
-            };
-            all.map(width).max().unwrap_or_default()
-        })
-        .collect();
-    let shown = width.map_or_else(
-        || (0..columns.len()).collect(),
-        |width| fit_columns(columns, &needed, usize::from(width)),
-    );
-    let mut table = Table::new();
-    table.load_style(NOTHING).set_header(shown.iter().map(|index| columns[*index].title));
-    match width {
-        Some(width) => table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width),
-        None => table.set_content_arrangement(ContentArrangement::Disabled),
-    };
-    table.add_rows(rows.iter().map(|row| shown.iter().map(|index| row[*index].as_str())));
-    for (position, column) in table.column_iter_mut().enumerate() {
-        let gap = if position + 1 == shown.len() { 0 } else { COLUMN_GAP };
-        column.set_padding((0, gap));
-        let needed = u16::try_from(needed[shown[position]]).unwrap_or(u16::MAX);
-        column.set_constraint(match columns[shown[position]].wraps {
-            true => ColumnConstraint::LowerBoundary(Width::Fixed(needed.saturating_add(gap))),
-            false => ColumnConstraint::ContentWidth,
-        });
-    }
-    table.trim_fmt()
-}
-
-/// Like [`table`], but returns `None` without rows.
-pub(crate) fn table_if_any(
-    columns: &[Column<'_>],
-    rows: impl Iterator<Item = Vec<String>>,
-    width: Option<u16>,
-) -> Option<String> {
-    let rows: Vec<_> = rows.collect();
-    (!rows.is_empty()).then(|| table(columns, &rows, width))
-}
-
-/// Returns the indices of the columns that fit.
-fn fit_columns(columns: &[Column<'_>], needed: &[usize], width: usize) -> Vec<usize> {
-    let mut shown: Vec<usize> = (0..columns.len()).collect();
-    loop {
-        let gaps = usize::from(COLUMN_GAP) * shown.len().saturating_sub(1);
-        let total = shown.iter().map(|index| needed[*index]).sum::<usize>() + gaps;
-        let last = shown.iter().copied().max_by_key(|index| columns[*index].rank);
-        match last.filter(|index| columns[*index].rank > 0) {
-            Some(last) if total > width => shown.retain(|index| *index != last),
-            Some(_) | None => return shown,
-        }
-    }
-}
 
 /// Formats the changes of a plan.
 pub(crate) fn plan(changes: &[Change], width: Option<u16>) -> String {
@@ -188,6 +92,15 @@ pub(crate) fn services(services: &[ServiceView], width: Option<u16>) -> String {
         Column::wrapping("ADDRESS"),
         Column::wrapping("PORTS"),
     ];
+    table(&columns, &rows.collect::<Vec<_>>(), width)
+}
+
+/// Like [`services`], without the addresses, which only containers can reach.
+pub(crate) fn service_summary(services: &[ServiceView], width: Option<u16>) -> String {
+    let rows = services.iter().map(|service| {
+        vec![service.service.to_string(), ready(service), or_dash(&endpoints(service))]
+    });
+    let columns = [Column::new("SERVICE"), Column::new("READY"), Column::wrapping("PORTS")];
     table(&columns, &rows.collect::<Vec<_>>(), width)
 }
 
@@ -337,25 +250,9 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
 }
 
 /// Wraps a text at `width` characters. The first line starts with `first`, and the others with
-/// `next`. Longer words have a line of their own.
+/// the spaces in `next`.
 pub(crate) fn wrap_text(text: &str, first: &str, next: &str, width: usize) -> String {
-    let mut lines = String::new();
-    let mut line = first.to_owned();
-    let mut is_begun = false;
-    for word in text.split_whitespace() {
-        if is_begun && line.chars().count() + 1 + word.chars().count() > width {
-            lines.push_str(&line);
-            lines.push('\n');
-            next.clone_into(&mut line);
-            is_begun = false;
-        }
-        if is_begun {
-            line.push(' ');
-        }
-        line.push_str(word);
-        is_begun = true;
-    }
-    lines + &line + "\n"
+    wrap::lines(&format!("{first}{text}"), next.len(), width).join("\n") + "\n"
 }
 
 /// Joins items with commas.
@@ -482,37 +379,6 @@ mod tests {
         let text = printer::block(&plan(&changes, None));
         assert!(text.contains("\u{1b}[33mreload\u{1b}[0m    web/1"), "{text}");
         assert_eq!(plan_summary(&changes), "1 to replace, 1 to reload");
-    }
-
-    #[test]
-    fn narrow_table_drops_columns_then_wraps() {
-        let columns = [
-            Column::new("NAME"),
-            Column::wrapping("STATUS"),
-            Column::new("IMAGE").optional(1),
-            Column::new("VERSION").optional(2),
-        ];
-        let rows =
-            [["web/1", "failed: exited with code 1", "nginx:1.27", "1.0"].map(str::to_owned)];
-        let rows = rows.map(Vec::from);
-        let lines = |width| {
-            let text = table(&columns, &rows, width);
-            text.lines().map(str::to_owned).collect::<Vec<_>>()
-        };
-        let wide = [
-            "NAME    STATUS                       IMAGE        VERSION",
-            "web/1   failed: exited with code 1   nginx:1.27   1.0",
-        ];
-        assert_eq!(lines(None), wide);
-        assert_eq!(lines(Some(80)), wide);
-        let narrow = [
-            "NAME    STATUS           IMAGE",
-            "web/1   failed: exited   nginx:1.27",
-            "        with code 1",
-        ];
-        assert_eq!(lines(Some(35)), narrow);
-        let least = ["NAME    STATUS", "web/1   failed: exited", "        with code 1"];
-        assert_eq!(lines(Some(24)), least);
     }
 
     #[test]
