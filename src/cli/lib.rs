@@ -14,8 +14,11 @@ mod args;
 mod build;
 mod command;
 mod deprecated;
+mod flags;
 mod renamed;
 mod state;
+
+use std::time::Duration;
 
 use clap::Parser;
 use futures_util::future::LocalBoxFuture;
@@ -38,6 +41,7 @@ pub use state::Context;
 /// Runs a Docker Compose file on several machines
 #[derive(Debug, Parser)]
 #[command(name = "muster", version, max_term_width = 100, args_override_self = true)]
+#[command(mut_subcommands = flags::add_missing)]
 #[command(after_help = "\
 Exit codes: 0 success, 1 user error, 2 wrong usage (`plan`: changes are pending),
             3 cluster error, 130 interrupted.")]
@@ -54,6 +58,9 @@ pub struct Cli {
     /// Which command-line conventions to follow.
     #[arg(skip)]
     dialect: Dialect,
+    /// `--timeout` of a command that does not watch the time itself.
+    #[arg(skip)]
+    time_limit: Option<Duration>,
 }
 
 impl Cli {
@@ -127,10 +134,11 @@ async fn execute(
         // The agent handles signals itself.
         Command::Agent(args) if args.is_daemon() => agent::run(args, entry, &context).await,
         command => {
-            // Both branches can be dropped: the agent finishes what the command has started.
+            // All branches can be dropped: the agent finishes what the command has started.
             tokio::select! {
                 result = dispatch(command, entry, cli.project, &context) => result,
                 () = context.interruption() => Err(context.interrupted()),
+                error = context.timeout(cli.time_limit) => Err(error),
             }
         }
     };

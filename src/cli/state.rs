@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::errors::{CliError, CliResult, Kind, Outcome};
 use crate::compose_cli::drop_in::Dialect;
 use crate::connection::remote::RemoteCluster;
 use crate::ui::printer::{self, Level, Printer};
 use crate::ui::show;
+use muster_api::LogLine;
 use muster_api::client::Client;
 
 /// The output, the cluster to use, and how to treat an interruption.
@@ -47,6 +49,11 @@ impl Context {
         Self::new(Printer::new(Level::Quiet), cluster, false, self.dialect)
     }
 
+    /// Returns a context for a step that must not add to the JSON output.
+    pub(super) fn without_json(&self) -> Self {
+        Self { printer: Printer::new(self.printer.level()), ..self.silent() }
+    }
+
     pub(super) fn client(&self) -> Client {
         match &self.elsewhere {
             Some(elsewhere) => elsewhere.client(),
@@ -64,9 +71,29 @@ impl Context {
         self.printer.level() == Level::Quiet
     }
 
+    /// Returns true if details such as ids are shown.
+    pub(super) fn verbose(&self) -> bool {
+        self.printer.level() == Level::Verbose
+    }
+
     /// Prints a value with `--json`, and nothing otherwise.
     pub(super) fn print_if_json(&self, value: &impl serde::Serialize) -> Result<(), CliError> {
         if self.json { self.printer.json(value) } else { Ok(()) }
+    }
+
+    /// Prints a line that a container wrote, as text or as JSON.
+    pub(super) fn print_output(&self, line: &LogLine) -> Result<(), CliError> {
+        match self.json {
+            true => self.printer.json_line(line),
+            false => self.printer.output(&format!("{}\n", line.line)),
+        }
+    }
+
+    /// Tells the user that `--json` has no effect, if it was given.
+    pub(super) fn ignore_json(&self, reason: &str) {
+        if self.json {
+            self.printer.say(&format!("ignoring `--json`: {reason}"));
+        }
     }
 
     /// Ends a command by printing its result as JSON.
@@ -110,8 +137,19 @@ impl Context {
     }
 
     pub(super) fn interrupted(&self) -> CliError {
+        self.with_interrupt_hint(CliError::new(Kind::Interrupted, "interrupted"))
+    }
+
+    /// Waits until `limit` has passed, and returns the error for that. Waits forever without a limit.
+    pub(super) async fn timeout(&self, limit: Option<Duration>) -> CliError {
+        let Some(limit) = limit else { return std::future::pending().await };
+        tokio::time::sleep(limit).await;
+        let error = CliError::cluster(format!("timed out after {}", show::elapsed(limit)));
+        self.with_interrupt_hint(error).hint("the cluster may still finish what was started")
+    }
+
+    fn with_interrupt_hint(&self, error: CliError) -> CliError {
         let message = self.if_interrupted.lock().expect("nothing panics while holding the lock");
-        let error = CliError::new(Kind::Interrupted, "interrupted");
         if message.is_empty() { error } else { error.hint(message.as_str()) }
     }
 }

@@ -9,7 +9,7 @@ use crate::Context;
 use crate::args::ProjectArgs;
 use crate::errors::CliResult;
 
-/// Manage who can use the cluster: people, their roles in apps, tokens and the audit log
+/// Manage people, roles, limits, tokens and the audit log
 ///
 /// An app can have members and limits before it is deployed.
 #[derive(Debug, clap::Args)]

@@ -16,6 +16,7 @@ use crate::deploy::load::TranslatedProject;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::deploy::{autostart, load};
 use crate::errors::{CliError, CliResult, Outcome, if_found};
+use crate::flags::dry_run;
 use crate::ui::progress_bars::Bars;
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
@@ -37,11 +38,11 @@ pub(crate) struct AdoptArgs {
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
-    /// Show what would change, and change nothing
-    #[arg(long, conflicts_with = "clean")]
+    /// Only show what would change
+    #[arg(long)]
     dry_run: bool,
     /// Remove the old containers of a project that was taken over
-    #[arg(long, conflicts_with = "yes")]
+    #[arg(long)]
     clean: bool,
     /// Time after which the old containers run again unless all services are ready
     #[arg(long, value_name = "TIME", default_value = "3m", value_parser = args::duration)]
@@ -56,6 +57,13 @@ pub(crate) async fn run(args: AdoptArgs, global: ProjectArgs, context: &Context)
     let client = context.client();
     let mut project_args = global.merge(args.project);
     project_args.rest.project_name = args.name.or(project_args.rest.project_name);
+    if args.clean && args.dry_run {
+        let app = load::app_name(&project_args)?;
+        return dry_run::finish(
+            &[format!("remove the old containers of project `{app}`")],
+            context,
+        );
+    }
     if args.clean {
         return clean(&load::app_name(&project_args)?, &client, context).await;
     }

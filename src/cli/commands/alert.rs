@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::Column;
 use crate::ui::{destinations, show};
 use crate::{Context, args};
@@ -40,6 +41,8 @@ enum AlertCommand {
     Rm {
         /// Name of the channel
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -85,6 +88,8 @@ struct AddArgs {
     /// Do not send a test message
     #[arg(long)]
     no_test: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// An entry of [`Channel::thresholds`].
@@ -116,7 +121,10 @@ pub(crate) async fn run(args: AlertArgs, context: &Context) -> CliResult {
             context.printer.say(&format!("`{}` sent a test message to `{name}`", tested.host));
             Ok(Outcome::Done)
         }
-        AlertCommand::Rm { name } => {
+        AlertCommand::Rm { name, dry_run } if dry_run.is_set() => {
+            dry_run::remove("channel", &name, channel_names(context).await?, context)
+        }
+        AlertCommand::Rm { name, dry_run: _ } => {
             let message = format!("channel `{name}` is removed");
             let changed = context.client().remove_channel(&NameRequest { name }).await?;
             stored::finish(changed, &message, context)
@@ -139,6 +147,7 @@ async fn add(args: AddArgs, context: &Context) -> CliResult {
         disk,
         after,
         no_test,
+        dry_run,
     } = args;
     context.set_interrupt_hint("nothing was changed");
     let url = async |text| destinations::url(text, context).await;
@@ -161,11 +170,18 @@ async fn add(args: AddArgs, context: &Context) -> CliResult {
         let error = CliError::user("the agent is too old for thresholds and heartbeats");
         return Err(error.hint("run `muster cluster upgrade` first"));
     }
+    if dry_run.is_set() {
+        return dry_run::store("channel", &name, channel_names(context).await?, context);
+    }
     context.set_interrupt_hint("it may have been stored; check with `muster alert ls`");
     let sent = if no_test { "" } else { "sent a test message; " };
     let message = format!("{sent}channel `{name}` is stored");
     let request = AddChannel { name, channel, test: !no_test };
     stored::finish(context.client().add_channel(&request).await?, &message, context)
+}
+
+async fn channel_names(context: &Context) -> Result<Vec<String>, CliError> {
+    Ok(context.client().alerts().await?.channels.into_iter().map(|one| one.name).collect())
 }
 
 async fn ls(context: &Context) -> CliResult {

@@ -40,6 +40,15 @@ pub(crate) struct BuildArgs {
     services: Vec<String>,
 }
 
+/// Output of `--json`.
+#[derive(Debug, Default, serde::Serialize)]
+struct BuildOutput {
+    /// Names of services.
+    built: Vec<String>,
+    /// Names of images.
+    pushed: Vec<String>,
+}
+
 pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.with_dependencies);
@@ -53,6 +62,7 @@ pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context)
     let count = wanted.translation.builds.len();
     if count == 0 {
         context.printer.say("no service has `build`, so there is nothing to build");
+        context.print_if_json(&BuildOutput::default())?;
         return Ok(Outcome::Done);
     }
     let client = context.client();
@@ -64,8 +74,11 @@ pub(crate) async fn run(args: BuildArgs, global: ProjectArgs, context: &Context)
                      the arguments in the Compose file, for example as `${VERSION}`";
         context.printer.warn(message);
     }
-    if args.push {
-        push_all(&wanted.translation, &client, false, context).await?;
-    }
+    let pushed = match args.push {
+        true => push_all(&wanted.translation, &client, false, context).await?,
+        false => Vec::new(),
+    };
+    let built = wanted.translation.builds.iter().map(|build| build.service.to_string()).collect();
+    context.print_if_json(&BuildOutput { built, pushed })?;
     Ok(Outcome::Done)
 }

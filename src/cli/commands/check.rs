@@ -17,7 +17,7 @@ const WIDTH_MAX: usize = 100;
 /// Indentation of reasons.
 const INDENT: &str = "      ";
 
-/// Show how muster handles each key of the Compose file, without an agent
+/// Check a Compose file; needs no agent
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit code 1 means that a key is refused, or with `--strict` also ignored or approximated.")]

@@ -18,7 +18,7 @@ use crate::Context;
 use crate::errors::{CliError, CliResult};
 use muster_logic::state::backup::ExcludedData;
 
-/// Create, join, upgrade and restore the cluster, and manage its keys and log sinks
+/// Create, join, upgrade, back up and restore the cluster
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterArgs {
     #[command(subcommand)]

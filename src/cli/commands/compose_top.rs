@@ -26,6 +26,7 @@ const LIST_SCRIPT: &str = "ps -ef 2>/dev/null || ps 2>/dev/null || for one in /p
 
 pub(crate) async fn run(args: ProcessesArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
+    context.ignore_json("the output is that of `ps` in each container");
     let client = context.client();
     let mut detail = client.app(&app).await?;
     ps::retain_services(&mut detail, &args.services)?;

@@ -197,6 +197,9 @@ fn print_file(text: &str, output: Option<&Path>, context: &Context) -> Result<()
 }
 
 fn print_lines(all: impl IntoIterator<Item = String>, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        return context.printer.json(&Vec::from_iter(all));
+    }
     all.into_iter().try_for_each(|line| context.printer.raw(&format!("{line}\n")))
 }
 

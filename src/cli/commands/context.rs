@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::connection::contexts::{ContextStore, StoredContext};
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::printer;
 use crate::ui::show::{self, Column};
 use crate::{Context, args};
@@ -47,7 +48,7 @@ enum ContextCommand {
         #[arg(long)]
         none: bool,
     },
-    /// Show a context: your name and role, its expiry, and the addresses of the hosts
+    /// Show your name, role and hosts in a context
     Show {
         /// Name of the context [default: the current one]
         name: Option<String>,
@@ -65,10 +66,12 @@ enum ContextCommand {
     },
     /// Delete a context and its key
     ///
-    /// This does not tell the cluster: `muster access rm` removes the operator there.
+    /// This does not tell the cluster: `muster access rm` ends your access there.
     Rm {
         /// Name of the context
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -110,6 +113,7 @@ pub(crate) async fn run(args: ContextArgs, context: &Context) -> CliResult {
         ContextCommand::Ls => list(&contexts, context),
         ContextCommand::Use { name, none: _ } => {
             contexts.set_current(name.as_deref())?;
+            context.print_if_json(&serde_json::json!({ "name": name }))?;
             let message = match name {
                 Some(name) => format!("now using context `{name}`"),
                 None => "now using the agent on this machine".to_owned(),
@@ -119,8 +123,12 @@ pub(crate) async fn run(args: ContextArgs, context: &Context) -> CliResult {
         }
         ContextCommand::Show { name } => show_one(&contexts, name, context),
         ContextCommand::Move { name, address } => move_to(&contexts, &name, address, context).await,
-        ContextCommand::Rm { name } => {
+        ContextCommand::Rm { name, dry_run } if dry_run.is_set() => {
+            dry_run::remove("context", &name, contexts.names()?, context)
+        }
+        ContextCommand::Rm { name, dry_run: _ } => {
             contexts.remove(&name)?;
+            context.print_if_json(&serde_json::json!({ "name": name }))?;
             context.printer.say(&format!("removed context `{name}` and its key"));
             Ok(Outcome::Done)
         }
@@ -201,7 +209,9 @@ async fn move_to(
     others.retain(|(id, _)| *id != host);
     let members = std::iter::once((host, address)).chain(others).collect();
     // The next command fetches the addresses of all members.
-    contexts.write(name, &StoredContext::new(credentials, members, 0))?;
+    let moved = StoredContext::new(credentials, members, 0);
+    contexts.write(name, &moved)?;
+    context.print_if_json(&ContextView::new(name, &moved, context))?;
     context.printer.say(&format!("context `{name}` now uses {address}"));
     Ok(Outcome::Done)
 }
@@ -217,10 +227,10 @@ fn list(contexts: &ContextStore, context: &Context) -> CliResult {
     let columns = [
         Column::new("NAME"),
         Column::new("CLUSTER"),
-        Column::new("OPERATOR"),
+        Column::new("PERSON"),
         Column::new("ROLE"),
         Column::new("EXPIRES").optional(1),
-        Column::new("MEMBERS"),
+        Column::new("HOSTS"),
     ];
     context.print_list(&all, |one| &one.name, &columns, row)?;
     match context.remote() {
@@ -262,11 +272,11 @@ fn show_one(contexts: &ContextStore, name: Option<String>, context: &Context) ->
         format!("context   {name}"),
         format!("in use    {in_use}"),
         format!("cluster   {cluster}"),
-        format!("operator  {operator} ({id})"),
+        format!("person    {operator} ({id})"),
         format!("role      {role}"),
         format!("expires   {}", show::time(shown.expires)),
     ];
-    lines.extend(members.iter().map(|(id, address)| format!("member    {address} ({id})")));
+    lines.extend(members.iter().map(|(id, address)| format!("host      {address} ({id})")));
     lines.iter().try_for_each(|line| context.printer.data(&printer::line(line)))?;
     Ok(Outcome::Done)
 }

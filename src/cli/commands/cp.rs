@@ -18,11 +18,8 @@ use muster_model::{Phase, ServiceName};
 
 /// Copy files between this machine and a container of a service
 ///
-/// `SERVICE:PATH` is a path in a container, which may have ended. As with `docker cp`, a source is
-/// copied into the target if that is an existing folder. Otherwise the target is its new name, and
-/// the folder above must exist. `FOLDER/.` copies only the content of a folder. `-` is a tar stream
-/// from standard input or to standard output. Copied files belong to root in a container, and to
-/// you on this machine. Files are copied into every running replica, and out of one.
+/// Works like `docker cp`, also for stopped containers: `FOLDER/.` copies only the content of a folder, and `-` is a
+/// tar stream. Copied files belong to root in a container, and to you on this machine.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CpArgs {
     #[command(flatten)]

@@ -6,6 +6,7 @@ use super::up::{self, CommonArgs};
 use crate::Context;
 use crate::args::{self, ProjectArgs};
 use crate::errors::CliResult;
+use crate::flags::dry_run::DryRun;
 
 /// Prepare the services of a Compose file without starting them
 ///
@@ -18,8 +19,10 @@ pub(crate) struct CreateArgs {
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: CreateArgs, global: ProjectArgs, context: &Context) -> CliResult {
-    up::without_starting(args.what, args.timeout, global, context).await
+    up::without_starting(args.what, args.timeout, args.dry_run.is_set(), global, context).await
 }

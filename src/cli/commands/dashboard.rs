@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::access::people::RoleArg;
 use super::ingress;
 use crate::deploy::stored;
-use crate::errors::{CliError, CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -50,9 +51,9 @@ enum DashboardCommand {
         #[command(flatten)]
         oidc: oidc::OidcArgs,
     },
-    /// Let an account of the provider for single sign-on sign in as a person
+    /// Let a single sign-on account sign in as a person
     Allow {
-        /// Name of the person, also in projects and the audit log
+        /// Name of the person, also in apps and the audit log
         name: String,
         /// The provider's id of the account; the sign-in page shows it when it refuses one
         subject: String,
@@ -61,7 +62,7 @@ enum DashboardCommand {
         role: Option<RoleArg>,
     },
     /// Stop serving the dashboard on the hosts, and end all sessions
-    Disable,
+    Disable(DryRun),
     /// Print a link that signs in one browser
     ///
     /// It is a secret and works once.
@@ -83,10 +84,12 @@ enum DashboardCommand {
     },
     /// List sessions, unused links, and the accounts for single sign-on
     Sessions,
-    /// End the sessions and links of a person, and block their account for single sign-on
+    /// Sign a person out, and block their links and account
     Revoke {
         /// Name of the person
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -122,12 +125,19 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
             ingress::ca::warn_about_scope(context).await;
             outcome
         }
-        DashboardCommand::Disable => match client.set_dashboard(None).await? {
+        DashboardCommand::Disable(dry_run) if dry_run.is_set() => {
+            let view = client.dashboard().await?;
+            let sessions = show::count(view.sessions.len(), "session");
+            let change =
+                view.settings.map(|_| format!("disable the dashboard, and end {sessions}"));
+            dry_run::finish(change.as_slice(), context)
+        }
+        DashboardCommand::Disable(_) => match client.set_dashboard(None).await? {
             unchanged if !unchanged.changed && !context.json => {
                 context.printer.say("the hosts do not serve the dashboard; nothing to do");
                 Ok(Outcome::Done)
             }
-            changed => stored::finish(changed, "the dashboard is disabled; stored", context),
+            changed => stored::finish(changed, "the dashboard is disabled", context),
         },
         DashboardCommand::Link { name, role, host, ttl, session } => {
             let (ttl_seconds, session_seconds) = (ttl.as_secs(), session.as_secs());
@@ -144,11 +154,29 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
             }
             Ok(Outcome::Done)
         }
-        DashboardCommand::Revoke { name } => {
-            let message = format!("the sessions of `{name}` have ended; stored");
+        DashboardCommand::Revoke { name, dry_run } if dry_run.is_set() => {
+            preview_revocation(&name, context).await
+        }
+        DashboardCommand::Revoke { name, dry_run: _ } => {
+            let message = format!("the sessions of `{name}` have ended");
             stored::finish(client.revoke_sessions(&NameRequest { name }).await?, &message, context)
         }
     }
+}
+
+async fn preview_revocation(name: &str, context: &Context) -> CliResult {
+    let client = context.client();
+    let sessions = client.dashboard().await?.sessions;
+    // Older agents have no accounts.
+    let accounts = if_found(client.oidc().await)?.map(|view| view.accounts).unwrap_or_default();
+    let names = sessions.iter().map(|one| &one.name).chain(accounts.iter().map(|one| &one.name));
+    dry_run::require("session or account of", name, names)?;
+    let count = show::count(sessions.iter().filter(|one| one.name == name).count(), "session");
+    let mut changes = vec![format!("end {count} of `{name}`")];
+    if accounts.iter().any(|account| account.name == name) {
+        changes.push(format!("block the account of `{name}`"));
+    }
+    dry_run::finish(&changes, context)
 }
 
 async fn link(request: &LinkRequest, context: &Context) -> CliResult {
@@ -170,7 +198,7 @@ async fn link(request: &LinkRequest, context: &Context) -> CliResult {
 
 fn explain_members(name: &str, context: &Context) {
     context.printer.say(&format!(
-        "a member only sees its projects; add one with `muster access grant APP {name} ROLE`"
+        "a member only sees its apps; add one with `muster access grant APP {name} ROLE`"
     ));
 }
 

@@ -7,7 +7,8 @@ use crate::args::ProjectArgs;
 use crate::deploy::lifecycle::{self, Change, existing};
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
-use crate::errors::{CliError, CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome, if_found};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{ClusterVolumes, SubmitRequest, VolumeView, edits};
@@ -25,12 +26,14 @@ pub(crate) struct DownArgs {
     /// Also remove its volumes with their data
     #[arg(short = 'v', long)]
     volumes: bool,
-    /// Do not wait for the end
+    /// Do not wait for the result
     #[arg(short, long)]
     detach: bool,
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Remove only the containers of these services
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
@@ -51,23 +54,39 @@ pub(crate) async fn run(args: DownArgs, global: ProjectArgs, context: &Context) 
         }
         let found = existing(&project, &args.services, context).await?;
         let Some(mut change) = found else { return Ok(Outcome::Done) };
+        if args.dry_run.is_set() {
+            return change.preview("down", context);
+        }
         change.remove(args.grace);
         let command = format!("down {}", args.services.join(" "));
         let wait = wait.for_dialect(context.dialect);
         return change.apply(&command, "removed", wait, context).await;
     }
+    if args.dry_run.is_set() {
+        return preview(&app, args.volumes, context).await;
+    }
     if args.grace.is_some() {
         match Change::of(&app, &[], context).await {
             Ok(mut change) => {
                 change.hold(Held::Stopped, args.grace);
-                // Do not report this change: the app is removed next.
-                change.apply("down", "stopped", Wait::Ready(args.timeout), context).await?;
+                // The JSON output is that of the removal.
+                let text_only = context.without_json();
+                change.apply("down", "stopped", Wait::Ready(args.timeout), &text_only).await?;
             }
             // The app is not running.
             Err(error) => context.printer.detail(&error.to_string()),
         }
     }
     remove(&app, args.volumes, wait, context).await
+}
+
+async fn preview(app: &AppName, volumes: bool, context: &Context) -> CliResult {
+    let client = context.client();
+    let Some(current) = if_found(client.revision(app).await)? else {
+        return dry_run::finish(&[], context);
+    };
+    let removal = edits::removal(&current, volumes, args::now()).into();
+    submit::print_plan(&client.plan(&removal, false).await?, context).map(|_| Outcome::Done)
 }
 
 /// Removes an app.

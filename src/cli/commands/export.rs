@@ -75,6 +75,7 @@ pub(crate) async fn run(args: ExportArgs, global: ProjectArgs, context: &Context
         check_strict(&export.report, context)?;
     }
     if args.stdout {
+        context.ignore_json("manifests are printed as YAML");
         context.printer.raw(&conversion::stream(&export))?;
     } else if let Some(output) = &args.output {
         folder::write(output, &export.files, args.checks.force)?;

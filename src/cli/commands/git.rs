@@ -12,6 +12,7 @@ use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::terminal;
 use muster_api::{ApproveCommit, RepositoryUrl, short_commit};
 use muster_model::AppName;
@@ -32,7 +33,7 @@ enum GitCommand {
     Add(Box<add::AddArgs>),
     /// List the apps that follow a branch
     Ls,
-    /// Show which commit runs, what has drifted, and the plan of a pending commit
+    /// Show the running commit, drift, and any pending plan
     Status {
         /// Name of the app
         app: String,
@@ -50,10 +51,12 @@ enum GitCommand {
         yes: bool,
         #[command(flatten)]
         wait: WaitArgs,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
-    /// Check the branch now, undo manual changes, and retry a commit that failed
+    /// Check the branch now, and undo manual changes
     ///
-    /// A commit that waits for approval keeps waiting.
+    /// Retries a commit that failed. A commit that waits for approval keeps waiting.
     Sync {
         /// Name of the app
         app: String,
@@ -64,6 +67,8 @@ enum GitCommand {
     Rm {
         /// Name of the app, or the URL of a repository that is followed with `--all`
         app: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     Webhook(webhook::WebhookArgs),
     /// Plan or apply a checkout for an agent
@@ -82,27 +87,40 @@ pub(crate) async fn run(args: GitArgs, global: ProjectArgs, context: &Context) -
         GitCommand::Add(args) => add::run(*args, global, context).await,
         GitCommand::Ls => status::list(context).await,
         GitCommand::Status { app } => status::show(&AppName::new(app), context).await,
-        GitCommand::Approve { app, commit, yes, wait } => {
+        GitCommand::Approve { app, commit, yes, wait, dry_run } => {
             let app = AppName::new(app);
-            let commit = confirm_commit(&app, commit, yes, context).await?;
+            let commit = confirm_commit(&app, commit, yes || dry_run.is_set(), context).await?;
+            if dry_run.is_set() {
+                let change = format!("approve commit {} for app `{app}`", short_commit(&commit));
+                return dry_run::finish(&[change], context);
+            }
             let accepted = client.approve_git(&app, &ApproveCommit { commit }).await?;
-            stored::report(accepted.stored, "the approval is stored", context);
+            stored::report(accepted.stored, "the commit is approved", context);
             wait.until_done(&app, accepted, context).await
         }
         GitCommand::Sync { app, wait } => {
             let app = AppName::new(app);
             let accepted = client.sync_git(&app).await?;
-            stored::report(accepted.stored, "the request is stored", context);
+            stored::report(accepted.stored, "asked the cluster to check the repository", context);
             wait.until_done(&app, accepted, context).await
         }
-        GitCommand::Rm { app: url } if url.contains(['/', ':']) => {
+        GitCommand::Rm { app, dry_run } if dry_run.is_set() => {
+            let known: Vec<String> = match app.contains(['/', ':']) {
+                true => client.monorepos().await?.into_iter().map(|one| one.url).collect(),
+                false => {
+                    client.git_sources().await?.iter().map(|one| one.app.to_string()).collect()
+                }
+            };
+            dry_run::remove("Git source", &app, known, context)
+        }
+        GitCommand::Rm { app: url, dry_run: _ } if url.contains(['/', ':']) => {
             let removed = client.remove_monorepo(&RepositoryUrl { url }).await?;
             let outcome = stored::finish(removed, "the Git source was removed", context);
             context.printer.say("its apps are unchanged; `muster down -p APP` removes one");
             outcome
         }
         GitCommand::Webhook(args) => webhook::run(args, context).await,
-        GitCommand::Rm { app } => {
+        GitCommand::Rm { app, dry_run: _ } => {
             let removed = client.remove_git(&AppName::new(&app)).await?;
             let message = format!("the Git source for `{app}` was removed");
             let outcome = stored::finish(removed, &message, context);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::DryRun;
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::terminal;
@@ -39,8 +40,10 @@ enum ImageCommand {
         /// References or ids
         #[arg(value_name = "IMAGE", required = true)]
         images: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
-    /// Remove images that no container uses and no app needs, and the build cache
+    /// Remove unused images and the build cache
     Prune {
         /// Remove all unused images, not only those without a tag
         #[arg(short, long)]
@@ -60,7 +63,9 @@ pub(crate) async fn run(args: ImageArgs, context: &Context) -> CliResult {
         ImageCommand::Outdated(args) => outdated::run(args, context).await,
         ImageCommand::Policy(args) => policy::run(args, context).await,
         ImageCommand::Registry(args) => registry::run(args, context).await,
-        ImageCommand::Rm { force, images } => rm(images, force, context).await,
+        ImageCommand::Rm { force, images, dry_run } => {
+            rm(images, force, dry_run.is_set(), context).await
+        }
         ImageCommand::Prune { all, dry_run, yes } => prune(all, dry_run, yes, context).await,
     }
 }
@@ -126,9 +131,9 @@ pub(super) fn short_id(id: &str) -> String {
     id.strip_prefix("sha256:").unwrap_or(id).chars().take(12).collect()
 }
 
-async fn rm(names: Vec<String>, force: bool, context: &Context) -> CliResult {
+async fn rm(names: Vec<String>, force: bool, dry_run: bool, context: &Context) -> CliResult {
     context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
-    let request = RemoveImages { names: names.clone(), force, ..RemoveImages::default() };
+    let request = RemoveImages { names: names.clone(), force, dry_run, ..RemoveImages::default() };
     let removed = context.client().remove_images(&request).await?;
     if removed.images.is_empty() {
         warn_unresponsive(&context.printer, &removed.silent);
@@ -155,7 +160,7 @@ async fn prune(all: bool, dry_run: bool, yes: bool, context: &Context) -> CliRes
         warn_unresponsive(&context.printer, &plan.silent);
         let more = if all { "" } else { "; `--all` also removes those with a tag" };
         context.printer.say(&format!("there is nothing to remove{more}"));
-        return Ok(Outcome::Done);
+        return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
     if dry_run {
         return finish(&plan, context).map(|()| Outcome::Done);

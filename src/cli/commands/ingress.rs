@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::format::{self, Format};
 use crate::ui::show;
 use crate::ui::text_file::read;
@@ -37,7 +38,7 @@ enum IngressCommand {
     Serve(serve::ServeArgs),
     Set(Box<set::SetArgs>),
     Ca(ca::CaArgs),
-    /// Store middlewares that sites share, and choose a default for all sites
+    /// Manage middlewares that sites share
     #[command(subcommand)]
     Middleware(middleware::MiddlewareCommand),
     /// Use certificates that you got elsewhere
@@ -62,6 +63,8 @@ enum CertificateCommand {
     Rm {
         /// First host name of the certificate, see `muster ingress ls`
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -79,7 +82,12 @@ pub(crate) async fn run(args: IngressArgs, context: &Context) -> CliResult {
         IngressCommand::Certificate(CertificateCommand::Add { cert, key }) => {
             add(&cert, &key, context).await
         }
-        IngressCommand::Certificate(CertificateCommand::Rm { name }) => {
+        IngressCommand::Certificate(CertificateCommand::Rm { name, dry_run }) => {
+            if dry_run.is_set() {
+                let all = context.client().web_addresses().await?.certificates;
+                let known = all.iter().map(|certificate| &certificate.name);
+                return dry_run::remove("certificate", &name, known, context);
+            }
             context.set_interrupt_hint("it may have been removed; check with `muster ingress ls`");
             let message = format!("the certificate `{name}` is removed");
             let changed = context.client().remove_certificate(&RemoveCertificate { name }).await?;

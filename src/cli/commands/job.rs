@@ -8,6 +8,7 @@ use crate::Context;
 use crate::args::{ProjectArgs, ProjectArgsLong};
 use crate::deploy::load;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::follow_run::{attach, logs_query, outcome};
 use crate::ui::show;
 use crate::ui::show::Column;
@@ -83,6 +84,8 @@ struct RmArgs {
     /// Number of the run
     #[arg(value_name = "RUN")]
     run: u32,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: JobArgs, global: ProjectArgs, context: &Context) -> CliResult {
@@ -245,15 +248,25 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> CliResu
     let mut lines = client.logs(&logs_query(&app, &name, false)).await?;
     while let Some(line) = lines.next().await {
         let line = line.map_err(ClientError::Refused)?;
-        context.printer.output(&format!("{}\n", line.line))?;
+        context.print_output(&line)?;
     }
     Ok(Outcome::Done)
 }
 
 async fn rm(args: RmArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
+    if args.dry_run.is_set() {
+        let job = find(context.client().jobs(&app).await?, &app, &args.job)?;
+        dry_run::require("run", &args.run.to_string(), job.runs.iter().map(|run| run.run))?;
+        return dry_run::finish(
+            &[format!("remove run {} of job `{}`", args.run, job.name)],
+            context,
+        );
+    }
     let request = ForgetRun { app, name: ServiceName::new(&args.job), run: args.run };
-    let RunName { name, run } = context.client().forget_run(&request).await?;
+    let removed = context.client().forget_run(&request).await?;
+    context.print_if_json(&removed)?;
+    let RunName { name, run } = removed;
     context.printer.say(&format!("removed run {run} of job `{name}`"));
     Ok(Outcome::Done)
 }

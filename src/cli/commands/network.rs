@@ -8,7 +8,7 @@ use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
 
-/// Show networks with their addresses, services and replicas, and manage floating addresses
+/// Show networks, and manage floating addresses
 #[derive(Debug, clap::Args)]
 pub(crate) struct NetworkArgs {
     #[command(subcommand)]
@@ -19,7 +19,7 @@ pub(crate) struct NetworkArgs {
 enum NetworkCommand {
     /// List the networks of all apps
     Ls,
-    /// Show one network: its subnet on each host, its services and replicas
+    /// Show the subnets, services and replicas of a network
     ///
     /// A network that several apps share has a part in each of them. With `--json`, it is a list of these parts.
     Inspect {

@@ -59,6 +59,10 @@ pub(crate) async fn run(args: PortArgs, global: ProjectArgs, context: &Context) 
             })?
         }
     };
+    if context.json {
+        let address = serde_json::json!({ "host": host, "port": found.published });
+        return context.finish_with_json(&address);
+    }
     context.printer.data(&format!("{host}:{}", found.published))?;
     Ok(Outcome::Done)
 }

@@ -29,7 +29,7 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct PullArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// Go on if an image cannot be pulled
+    /// Continue if an image cannot be pulled
     #[arg(long)]
     ignore_pull_failures: bool,
     /// Accepted for compatibility; images with `build` are never pulled
@@ -50,7 +50,7 @@ pub(crate) async fn run(args: PullArgs, global: ProjectArgs, context: &Context) 
     let images = images(&wanted.translation, |_| true);
     if images.is_empty() {
         context.printer.say("there are no images to pull");
-        return Ok(Outcome::Done);
+        return context.print_if_json(&images).map(|()| Outcome::Done);
     }
     let client = context.client();
     let (mut pulled, mut failed) = (Vec::new(), None);
@@ -92,9 +92,9 @@ fn images(translation: &Translation, is_wanted: impl Fn(PullPolicy) -> bool) -> 
 async fn pull(client: &Client, image: String, context: &Context) -> Result<PulledImage, CliError> {
     context.printer.say(&format!("{image}: pulling"));
     let pulled = client.pull_image(&PullImage { reference: image.clone() }).await?;
-    let digest: String = pulled.digest.chars().take("sha256:".len() + 12).collect();
     let state = if pulled.changed { "new version" } else { "up to date" };
-    context.printer.say(&format!("{image}: {state} ({digest})"));
+    context.printer.say(&format!("{image}: {state}"));
+    context.printer.detail(&format!("{image}: {}", pulled.digest));
     Ok(pulled)
 }
 

@@ -15,7 +15,7 @@ use muster_translate::Translation;
 pub(crate) struct PushArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// Go on if an image cannot be pushed
+    /// Continue if an image cannot be pushed
     #[arg(long)]
     ignore_push_failures: bool,
     /// Also push images of dependencies
@@ -32,6 +32,7 @@ pub(crate) async fn run(args: PushArgs, global: ProjectArgs, context: &Context) 
     let client = context.client();
     if wanted.translation.builds.is_empty() {
         context.printer.say("no service has `build`, so there is nothing to push");
+        context.print_if_json(&serde_json::json!({ "pushed": [] }))?;
         return Ok(Outcome::Done);
     }
     let missing = build::name_images(&client, &mut wanted.translation).await?;
@@ -39,29 +40,34 @@ pub(crate) async fn run(args: PushArgs, global: ProjectArgs, context: &Context) 
         let message = format!("image `{image}` has not been built");
         return Err(CliError::user(message).hint("run `muster build`"));
     }
-    push_all(&wanted.translation, &client, args.ignore_push_failures, context).await?;
+    let pushed = push_all(&wanted.translation, &client, args.ignore_push_failures, context).await?;
+    context.print_if_json(&serde_json::json!({ "pushed": pushed }))?;
     Ok(Outcome::Done)
 }
 
-/// Pushes the built images of a translated project.
+/// Pushes the built images of a translated project, and returns their names in the registry.
 pub(crate) async fn push_all(
     translation: &Translation,
     client: &Client,
     ignore_failures: bool,
     context: &Context,
-) -> Result<(), CliError> {
+) -> Result<Vec<String>, CliError> {
+    let mut pushed = Vec::new();
     for build in &translation.builds {
         let deployment = translation.revision.deployment(&build.service.as_str().into());
         let Some(deployment) = deployment else { continue };
         let (image, target) = (deployment.container.image.clone(), build.reference.clone());
         context.printer.say(&format!("{target}: pushing"));
         match client.push_image(&PushImage { image, target: target.clone() }).await {
-            Ok(()) => context.printer.say(&format!("{target}: pushed")),
+            Ok(()) => {
+                context.printer.say(&format!("{target}: pushed"));
+                pushed.push(target);
+            }
             Err(error) if ignore_failures => {
                 context.printer.warn(&format!("cannot push `{target}`: {error}"));
             }
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(())
+    Ok(pushed)
 }

@@ -6,6 +6,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::errors::{CliResult, Kind, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -42,12 +43,14 @@ struct DecideArgs {
     /// Name of the service
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Do not wait for the end
+    /// Do not wait for the result
     #[arg(short, long)]
     detach: bool,
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: RolloutArgs, global: ProjectArgs, context: &Context) -> CliResult {
@@ -101,6 +104,13 @@ async fn decide(
         RolloutOrder::Promote | RolloutOrder::Force => "promote",
         RolloutOrder::Abort => "abort",
     };
+    if args.dry_run.is_set() {
+        let services = client.app(&app).await?.services;
+        let updating = services.iter().filter(|one| one.rollout.is_some()).map(|one| &one.service);
+        dry_run::require("update of service", &args.service, updating)?;
+        let change = format!("{verb} the update of service `{}`", args.service);
+        return dry_run::finish(&[change], context);
+    }
     let command = format!("rollout {verb} {}", args.service);
     let decided = RolloutDecision { service: ServiceName::new(&args.service), order };
     let expected = Some(current.id().clone());
@@ -117,6 +127,9 @@ async fn decide(
                 && is_rolled_back(context, &app, &args.service).await =>
         {
             context.printer.say(&error.to_string());
+            if context.json {
+                context.printer.json(&serde_json::json!({ "app": client.app(&app).await? }))?;
+            }
             return Ok(Outcome::Done);
         }
         applied => applied?,

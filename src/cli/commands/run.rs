@@ -198,6 +198,7 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
         _ if never_ran => started,
         LocalIo::OutputOnly => attach(context, &client, &app, &run).await?,
         LocalIo::Terminal | LocalIo::Pipes => {
+            context.ignore_json("the output is that of the program");
             attach_terminal(context, &client, (&app, &run), local_io).await?
         }
     };

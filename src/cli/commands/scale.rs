@@ -6,6 +6,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply_until};
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::DryRun;
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
 use muster_model::ServiceName;
@@ -28,6 +29,8 @@ pub(crate) struct ScaleArgs {
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: ScaleArgs, global: ProjectArgs, context: &Context) -> CliResult {
@@ -50,6 +53,9 @@ pub(crate) async fn run(args: ScaleArgs, global: ProjectArgs, context: &Context)
     }
     let revision = revision.into();
     let preview = client.plan(&revision, false).await?;
+    if args.dry_run.is_set() {
+        return submit::print_plan(&preview, context).map(|_| Outcome::Done);
+    }
     submit::show_plan(&preview, context)?;
     let request = SubmitRequest::new(revision, Some(expected), "scale");
     let wait = Wait::from_flags(args.detach, args.timeout).for_dialect(context.dialect);

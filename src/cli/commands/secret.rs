@@ -18,7 +18,7 @@ pub(crate) struct SecretArgs {
     /// A secret for interpolation as `${NAME}`, instead of a file
     #[arg(long, global = true)]
     variable: bool,
-    /// The only project that can use the variable [default: all]
+    /// The only app that can use the variable [default: all]
     #[arg(short = 'p', long, value_name = "NAME", global = true, requires = "variable")]
     project_name: Option<String>,
     #[command(subcommand)]
@@ -57,7 +57,7 @@ async fn list_variables(project: Option<AppName>, context: &Context) -> CliResul
     all.retain(|one| project.is_none() || one.project.is_none() || one.project == project);
     let columns = [
         Column::new("NAME"),
-        Column::new("PROJECT"),
+        Column::new("APP"),
         Column::wrapping("APPS"),
         Column::wrapping("OUTDATED"),
         Column::new("UPDATED").optional(1),

@@ -50,7 +50,7 @@ pub(crate) struct UpArgs {
     /// Do not start services that are not running yet, like `muster create`
     #[arg(long)]
     no_start: bool,
-    /// Take a local snapshot of the app's data first, for `muster rollback --with-data`. All services stop briefly
+    /// Make a local copy of the app's data first, for `muster rollback --with-data`. All services stop briefly
     #[arg(long, conflicts_with_all = ["no_start", "watch"])]
     snapshot: bool,
     /// First run the new version on a clone of the data, in isolation. The app is only changed if that becomes ready
@@ -148,12 +148,13 @@ enum Pull {
 pub(super) async fn without_starting(
     common: CommonArgs,
     timeout: Duration,
+    dry_run: bool,
     global: ProjectArgs,
     context: &Context,
 ) -> CliResult {
     let timeout = Timeout { duration: timeout, is_explicit: true };
-    bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(common) }, global, context)
-        .await
+    let args = UpArgs { wait: true, no_start: true, timeout, dry_run, ..UpArgs::new(common) };
+    bring_up(args, global, context).await
 }
 
 /// Runs services for `muster watch`, and does not wait for them.
@@ -192,7 +193,8 @@ async fn up_detached(common: CommonArgs, context: &Context) -> Result<(), CliErr
 }
 
 pub(crate) async fn run(args: UpArgs, global: ProjectArgs, context: &Context) -> CliResult {
-    if !args.watch {
+    // `--dry-run` before the command escapes the parser's check for conflicts.
+    if !args.watch || args.dry_run {
         return bring_up(args, global, context).await;
     }
     let (project, services) = args.what.selection.parts(&global);
@@ -283,7 +285,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
         note_skipped(before, &request.revision, &preview, context);
     }
     if (args.snapshot || args.rehearse) && preview.changes.is_empty() {
-        context.printer.say("nothing has changed; skipping the snapshot and rehearsal");
+        context.printer.say("nothing has changed; skipping the local copy and rehearsal");
     }
     if args.rehearse && !preview.changes.is_empty() {
         rehearsal::run(&request, args.timeout.duration, &client, context).await?;

@@ -45,7 +45,7 @@ struct AgentVersion {
 pub(crate) async fn run(args: VersionArgs, context: &Context) -> CliResult {
     let (printer, own) = (&context.printer, Version::own());
     let is_json = context.json || args.format == "json";
-    match (context.dialect, args.short, is_json) {
+    match (context.dialect, args.short && !context.json, is_json) {
         (Dialect::Compose, true, _) => printer.data(drop_in::VERSION)?,
         (Dialect::Compose, false, true) => {
             printer.json(&serde_json::json!({ "version": drop_in::VERSION }))?;

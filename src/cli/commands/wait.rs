@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use serde_json::json;
+
 use super::{down, ps};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::deploy::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
-use crate::deploy::load;
 use crate::deploy::submit::Wait;
+use crate::deploy::{failures, load};
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::show;
 use muster_api::{AppDetail, ReplicaView, ServiceView};
@@ -34,9 +36,11 @@ const DOWN_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(args: WaitArgs, global: ProjectArgs, context: &Context) -> CliResult {
     let app = load::app_name(&global.merge(args.project))?;
+    context.set_interrupt_hint("the containers keep running");
     let code = await_exits(&app, &args.services, args.down_project, context).await?;
     if args.down_project {
-        down::remove(&app, false, Wait::Ready(DOWN_TIMEOUT), context).await?;
+        context.set_interrupt_hint(failures::status_hint(&app));
+        down::remove(&app, false, Wait::Ready(DOWN_TIMEOUT), &context.without_json()).await?;
     }
     Ok(if code == 0 { Outcome::Done } else { Outcome::Exited(code) })
 }
@@ -67,11 +71,7 @@ pub(crate) async fn await_exits(
                     let name = show::replica_name(replica);
                     let Some(code) = exit_code_since(before, replica) else { continue };
                     if exit_codes.insert(name.clone(), code).is_none() {
-                        match context.printer.data(&format!("`{name}` exited with code {code}")) {
-                            // The exit code matters even if nobody reads the output.
-                            Err(error) if error.kind == Kind::BrokenPipe => {}
-                            printed => printed?,
-                        }
+                        print_exit(&name, code, context)?;
                     }
                 }
                 if have_all_exited(&detail, &exit_codes) || any && !exit_codes.is_empty() {
@@ -87,6 +87,18 @@ pub(crate) async fn await_exits(
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn print_exit(replica: &str, code: i64, context: &Context) -> Result<(), CliError> {
+    let printed = match context.json {
+        true => context.printer.json_line(&json!({ "replica": replica, "exit_code": code })),
+        false => context.printer.data(&format!("`{replica}` exited with code {code}")),
+    };
+    match printed {
+        // The exit code matters even if nobody reads the output.
+        Err(error) if error.kind == Kind::BrokenPipe => Ok(()),
+        printed => printed,
     }
 }
 

@@ -11,9 +11,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
 use super::bool_flags;
 use super::drop_in::{self, Dialect};
 use crate::errors::{CliError, Kind};
-use crate::help;
 use crate::ui::printer;
-use crate::{Cli, Context};
+use crate::{Cli, Context, flags, help, renamed};
 
 /// An option of Docker Compose without an equivalent.
 #[derive(Debug)]
@@ -256,7 +255,7 @@ pub fn parse_from(
         Err(error) if dialect == Dialect::Compose && is_bare(&error) => {
             parser.try_get_matches_from_mut([program, "--help".into()])?
         }
-        matches => matches?,
+        matches => matches.map_err(|error| renamed::with_listed_suggestions(error, &parser))?,
     };
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut parser))?;
     cli.dialect = dialect;
@@ -267,6 +266,10 @@ pub fn parse_from(
     if wants_dry_run(&matches) {
         cli.foreign.push(&NO_DRY_RUN);
     }
+    if cli.global.json && flags::lacks_json(&matches) {
+        cli.foreign.push(&NO_JSON);
+    }
+    cli.time_limit = flags::time_limit(&matches);
     Ok(cli)
 }
 
@@ -275,11 +278,10 @@ fn is_bare(error: &clap::Error) -> bool {
     matches!(error.kind(), MissingSubcommand | DisplayHelpOnMissingArgumentOrSubcommand)
 }
 
-static NO_DRY_RUN: UnsupportedOption = flag(
-    &[],
-    "dry-run",
-    Refused("this command has no dry run", "preview the changes of `muster up` with `muster plan`"),
-);
+static NO_DRY_RUN: UnsupportedOption =
+    flag(&[], "dry-run", Refused("this command has no dry run", "see what it does with `--help`"));
+
+static NO_JSON: UnsupportedOption = flag(&[], "json", Ignored("this command has no JSON output"));
 
 /// Returns the options in [`OPTIONS`] that were given.
 fn find_unsupported(matches: &ArgMatches) -> Vec<&'static UnsupportedOption> {
@@ -361,9 +363,11 @@ mod tests {
             ("run --pull always web sh --pull", &["pull"]),
             ("up --dry-run", &[]),
             ("--dry-run up", &[]),
-            ("--dry-run stop", &["dry-run"]),
-            ("stop --dry-run", &["dry-run"]),
-            ("node rm beta --dry-run", &[]),
+            ("--dry-run pull", &["dry-run"]),
+            ("pull --dry-run", &["dry-run"]),
+            ("host forget beta --dry-run", &[]),
+            ("--json exec web ls", &["json"]),
+            ("--json nodes", &[]),
         ] {
             assert_eq!(given(message), expected, "{message}");
         }

@@ -20,7 +20,7 @@ use muster_swarm::{DeployToken, Remote, RemoteError};
 /// The variable with a deploy token.
 pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_DEPLOY_TOKEN";
 const NEW_TOKEN_HINT: &str =
-    "ask an operator for a new one from `muster access token create -p PROJECT`";
+    "ask an operator for a new one from `muster access token create -p APP`";
 /// Age at which the list of members is updated.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum time that a finished command waits for the update.

@@ -9,6 +9,7 @@ use std::time::Duration;
 pub(crate) use self::change::Change;
 pub(crate) use self::existing::{existing, required};
 use crate::args;
+use crate::flags::dry_run::DryRun;
 use muster_model::{ContainerAction, ContainerRequest, Deployment};
 
 /// Arguments of all these commands.
@@ -20,6 +21,8 @@ pub(crate) struct ServiceArgs {
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     pub(crate) wait_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) dry_run: DryRun,
     /// Whether to wait until the replicas are ready, even in a command of Docker Compose.
     #[arg(skip)]
     pub(crate) until_ready: bool,

@@ -10,7 +10,8 @@ use serde::Serialize;
 use super::load;
 use super::stored::{InputArgs, Scope, of_kind, report, report_outdated, variable};
 use super::submit::{self, ApplyOutput, Wait, apply};
-use crate::errors::{CliResult, Outcome};
+use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::{Context, args};
 use muster_api::{StoreRequest, StoredChanged, SubmitRequest};
 use muster_model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
@@ -30,6 +31,8 @@ pub(crate) struct RotateArgs {
     /// Maximum time to wait for each app
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// An app to update.
@@ -49,13 +52,18 @@ struct RotateOutput {
 
 pub(crate) async fn run(scope: &Scope, args: RotateArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let RotateArgs { name, input, no_update, detach, timeout } = args;
+    let RotateArgs { name, input, no_update, detach, timeout, dry_run } = args;
     let (kind, name) = (scope.kind, scope.name(&name)?);
     let content = input.read(&name, context).await?;
     let client = context.client();
     let mut all = of_kind(kind, context).await?.into_iter();
     let of_file = all.find(|file| file.name == name).map(|file| file.apps);
-    let apps = of_file.or(variable(&name, context).await?.map(|one| one.apps)).unwrap_or_default();
+    let users = of_file.or(variable(&name, context).await?.map(|one| one.apps));
+    if users.is_none() && dry_run.is_set() {
+        let hint = format!("list them with `{} ls`", kind.command());
+        return Err(CliError::user(format!("there is no {name}")).hint(hint));
+    }
+    let apps = users.unwrap_or_default();
     let command = format!("{kind} rotate {}", name.name);
     let mut updates = Vec::new();
     for app in apps.iter().filter(|_| !no_update) {
@@ -64,9 +72,15 @@ pub(crate) async fn run(scope: &Scope, args: RotateArgs, context: &Context) -> C
         replace(&mut revision, &name, &content);
         let revision = revision.into();
         let preview = client.plan(&revision, true).await?;
-        context.printer.say(&format!("app `{app}` will be updated:"));
+        let will = if dry_run.is_set() { "would" } else { "will" };
+        context.printer.say(&format!("app `{app}` {will} be updated:"));
         submit::show_plan(&preview, context)?;
         updates.push(Update { app: app.clone(), revision, base: preview.from });
+    }
+    if dry_run.is_set() {
+        let mut changes = vec![format!("replace the content of {name}")];
+        changes.extend(updates.iter().map(|update| format!("update app `{}`", update.app)));
+        return dry_run::finish(&changes, context);
     }
     context.set_interrupt_hint(format!(
         "the new {kind} may have been stored; apply it with `muster up`"

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use data_encoding::BASE64;
 
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::Column;
 use crate::ui::{show, terminal};
 use crate::{Context, args};
@@ -62,6 +63,8 @@ pub(crate) struct RmArgs {
     /// Names to remove
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// The new content.
@@ -220,6 +223,9 @@ fn row(file: &StoredView) -> Vec<String> {
 }
 
 pub(crate) async fn rm(scope: &Scope, args: RmArgs, context: &Context) -> CliResult {
+    if args.dry_run.is_set() {
+        return preview_removal(scope, &args.names, context).await;
+    }
     let kind = scope.kind;
     let ls = format!("{} ls", kind.command());
     context.set_interrupt_hint(format!("some may have been removed; check with `{ls}`"));
@@ -231,6 +237,25 @@ pub(crate) async fn rm(scope: &Scope, args: RmArgs, context: &Context) -> CliRes
     finish(changed, &format!("{kind}{noun} {} {verb} removed", names.join(", ")), context)
 }
 
+async fn preview_removal(scope: &Scope, names: &[String], context: &Context) -> CliResult {
+    let files = of_kind(scope.kind, context).await?;
+    let mut changes = Vec::new();
+    for name in names {
+        let name = scope.name(name)?;
+        let of_file = files.iter().find(|file| file.name == name).map(|file| file.apps.clone());
+        let Some(apps) = of_file.or(variable(&name, context).await?.map(|one| one.apps)) else {
+            let hint = format!("list them with `{} ls`", scope.kind.command());
+            return Err(CliError::user(format!("there is no {name}")).hint(hint));
+        };
+        if !apps.is_empty() {
+            return Err(CliError::user(format!("{name} is used by {}", show::quoted_list(&apps)))
+                .hint("remove it from their Compose files and run `muster up`, or `muster down`"));
+        }
+        changes.push(format!("remove {name}"));
+    }
+    dry_run::finish(&changes, context)
+}
+
 pub(crate) fn finish(changed: StoredChanged, message: &str, context: &Context) -> CliResult {
     context.print_if_json(&changed)?;
     report(changed, message, context);
@@ -240,8 +265,14 @@ pub(crate) fn finish(changed: StoredChanged, message: &str, context: &Context) -
 /// Reports a change to the user.
 pub(crate) fn report(changed: StoredChanged, message: &str, context: &Context) {
     let StoredChanged { changed: _, stored, alive } = changed;
-    let hosts = show::count(alive as usize, "host");
-    context.printer.say(&format!("{message} on {stored} of {hosts}"));
+    context.printer.say(message);
+    report_copies(stored, alive, context);
+}
+
+/// Warns if only one of several live hosts has stored a change. `--verbose` also shows the numbers.
+pub(crate) fn report_copies(stored: u32, alive: u32, context: &Context) {
+    let hosts = show::count(alive as usize, "live host");
+    context.printer.detail(&format!("the change is stored on {stored} of {hosts}"));
     if stored < 2.min(alive) {
         context.printer.warn(
             "only this host has stored the change; it is lost if the disk fails before another \

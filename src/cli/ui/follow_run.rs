@@ -217,7 +217,7 @@ async fn print_remaining(
 }
 
 fn print(context: &Context, line: &LogLine) -> Result<(), CliError> {
-    context.printer.output(&format!("{}\n", line.line))
+    context.print_output(line)
 }
 
 fn report_waiting(context: &Context, run: &RunView, last_message: &mut String) {

@@ -6,7 +6,7 @@ use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::AuditEntry;
 
-/// Show who changed what on this host, and check that the log is unaltered
+/// Show who changed what, and verify the log
 ///
 /// Every host has its own log. Each line contains the hash of the one before, which reveals changed
 /// and removed lines. Note the last hash to detect that the newest lines are missing.

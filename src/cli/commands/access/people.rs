@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use crate::deploy::stored::report_copies;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
@@ -33,12 +35,14 @@ pub(crate) enum PeopleCommand {
     /// Hosts and people that have already used a token or an invitation keep their access.
     Rm {
         /// Name, or id of the key
-        #[arg(value_name = "NAME")]
+        #[arg(value_name = "PERSON")]
         operator: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
-    /// Show or change whether viewers see the values of environment variables
+    /// Choose whether viewers see the values of variables
     ///
-    /// This applies to the viewers of the cluster and of all projects, also in the dashboard. New clusters hide the
+    /// This applies to the viewers of the cluster and of all apps, also in the dashboard. New clusters hide the
     /// values. Viewers never see secrets.
     Viewers {
         /// Show or hide the values
@@ -80,7 +84,13 @@ pub(crate) async fn run(command: PeopleCommand, context: &Context) -> CliResult 
     match command {
         PeopleCommand::Invite { name, role, ttl } => create(name, role.into(), ttl, context).await,
         PeopleCommand::Ls => list(context).await,
-        PeopleCommand::Rm { operator } => remove(operator, context).await,
+        PeopleCommand::Rm { operator, dry_run } if dry_run.is_set() => {
+            let all = context.client().operators().await?;
+            let with_id = all.iter().find(|one| one.id.as_str() == operator);
+            let name = with_id.map_or(&operator, |one| &one.name);
+            dry_run::remove("person", name, all.iter().map(|one| &one.name), context)
+        }
+        PeopleCommand::Rm { operator, dry_run: _ } => remove(operator, context).await,
         PeopleCommand::Viewers { variables } => viewers(variables, context).await,
     }
 }
@@ -154,14 +164,7 @@ async fn remove(operator: String, context: &Context) -> CliResult {
     let request = RemoveOperatorRequest { operator };
     let removed = context.client().remove_operator(&request).await?;
     context.print_if_json(&removed)?;
-    let (name, stored) = (&removed.name, removed.stored);
-    let hosts = show::count(removed.alive as usize, "live host");
-    context.printer.say(&format!("removed operator `{name}`; stored on {stored} of {hosts}"));
-    if stored < 2.min(removed.alive) {
-        context.printer.warn(
-            "only this host has stored the removal; the others will be notified as soon as \
-             possible",
-        );
-    }
+    context.printer.say(&format!("removed the access of `{}`", removed.name));
+    report_copies(removed.stored, removed.alive, context);
     Ok(Outcome::Done)
 }

@@ -3,6 +3,7 @@
 use crate::Context;
 use crate::deploy::{stored, submit};
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::printer;
 use crate::ui::show::{self, Column};
 use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetEgress, SetLimits};
@@ -11,18 +12,18 @@ use muster_model::{AppName, Egress, ProjectResource, ProjectRole};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum RolesCommand {
-    /// Show the members, usage and limits of a project
+    /// Show the members, usage and limits of an app
     Show {
-        /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        /// Name of the app
+        #[arg(value_name = "APP", value_parser = parse_app)]
         app: AppName,
     },
-    /// Give a member a role in a project, or change it
+    /// Give a member a role in an app, or change it
     ///
     /// Invite the person with `muster access invite NAME --role member`.
     Grant {
-        /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        /// Name of the app
+        #[arg(value_name = "APP", value_parser = parse_app)]
         app: AppName,
         /// Name of the person
         name: String,
@@ -32,18 +33,20 @@ pub(crate) enum RolesCommand {
     },
     /// Take a member's role away; this also ends open logs and shells
     Revoke {
-        /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        /// Name of the app
+        #[arg(value_name = "APP", value_parser = parse_app)]
         app: AppName,
         /// Name of the person
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
-    /// Change the limits of a project; `none` removes one
+    /// Change the limits of an app; `none` removes one
     ///
-    /// Other limits stay as they are. A project above a new limit keeps running, but cannot grow.
+    /// Other limits stay as they are. An app above a new limit keeps running, but cannot grow.
     Limit {
-        /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        /// Name of the app
+        #[arg(value_name = "APP", value_parser = parse_app)]
         app: AppName,
         #[command(flatten)]
         limits: LimitArgs,
@@ -88,7 +91,7 @@ pub(crate) struct LimitArgs {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum EgressArg {
-    /// Public addresses, but not the LAN or the hosts; the default once a project has a deployer
+    /// Public addresses, but not the LAN or the hosts; the default once an app has a deployer
     Internet,
     /// Everything that their host reaches
     Any,
@@ -134,25 +137,31 @@ pub(crate) async fn run(command: RolesCommand, context: &Context) -> CliResult {
                 RoleArg::Deployer => ProjectRole::Deployer,
                 RoleArg::Admin => ProjectRole::Admin,
             };
-            let message = format!("`{name}` has the role `{role}` in project `{app}`");
+            let message = format!("`{name}` has the role `{role}` in app `{app}`");
             report(&client.grant_role(&app, &GrantRole { name, role }).await?, &message, context)?;
         }
-        RolesCommand::Revoke { app, name } => {
+        RolesCommand::Revoke { app, name, dry_run } if dry_run.is_set() => {
+            let members = client.project(&app).await?.members;
+            dry_run::require("member", &name, members.keys())?;
+            let change = format!("take the role `{}` in app `{app}` from `{name}`", members[&name]);
+            return dry_run::finish(&[change], context);
+        }
+        RolesCommand::Revoke { app, name, dry_run: _ } => {
             maybe(&app);
-            let message = format!("`{name}` has no role in project `{app}`");
+            let message = format!("`{name}` has no role in app `{app}`");
             report(&client.revoke_role(&app, &NameRequest { name }).await?, &message, context)?;
         }
         RolesCommand::Limit { app, limits } => {
             maybe(&app);
             let changed = set_limits(&app, limits, context).await?;
             context.printer.say_lines(&usage(&changed.project, printer::stderr_width()));
-            report(&changed, &format!("project `{app}` has these limits"), context)?;
+            report(&changed, &format!("app `{app}` has these limits"), context)?;
         }
     }
     Ok(Outcome::Done)
 }
 
-/// Warns if the containers of a project only reach the internet, which its first deployer brings about. The change
+/// Warns if the containers of an app only reach the internet, which its first deployer brings about. The change
 /// has been made by then, so an error here must not hide its result.
 pub(crate) async fn warn_if_restricted(app: &AppName, context: &Context) {
     let project = context.client().project(app).await;
@@ -189,7 +198,7 @@ async fn set_limits(
 fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<(), CliError> {
     context.print_if_json(changed)?;
     match changed.stored.changed {
-        true => stored::report(changed.stored, &format!("{message}; stored"), context),
+        true => stored::report(changed.stored, message, context),
         false => context.printer.say(&format!("{message}; nothing changed")),
     }
     changed.notes.iter().for_each(|note| submit::show_advice(note, context));
@@ -198,7 +207,7 @@ fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<
 
 fn list(all: &[ProjectView], context: &Context) -> Result<(), CliError> {
     let columns = [
-        Column::new("PROJECT"),
+        Column::new("APP"),
         Column::new("CPUS"),
         Column::new("MEMORY"),
         Column::new("VOLUMES").optional(1),
@@ -263,7 +272,7 @@ fn amount(resource: ProjectResource, amount: Option<u64>) -> String {
 }
 
 /// Accepts what can be part of a URL. The agent checks the rest.
-fn parse_project(text: &str) -> Result<AppName, String> {
+fn parse_app(text: &str) -> Result<AppName, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     match !text.is_empty() && text.chars().all(is_plain) {
         true => Ok(AppName::new(text)),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::args::ProjectArgs;
 use crate::connection::remote::TOKEN_VARIABLE;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show;
 use crate::ui::show::Column;
@@ -13,7 +14,7 @@ use muster_api::{DeployTokenRequest, RemoveToken, TokenRequest, TokenView};
 use muster_model::AppName;
 use muster_swarm::{DeployToken, Token, TokenError};
 
-/// Create tokens for new hosts and CI jobs; list and revoke tokens and invitations
+/// Manage tokens for new hosts and CI jobs, and invitations
 #[derive(Debug, clap::Args)]
 pub(crate) struct TokenArgs {
     #[command(subcommand)]
@@ -24,13 +25,13 @@ pub(crate) struct TokenArgs {
 enum TokenCommand {
     /// Print a token for a new host, or with `-p` for a CI job
     ///
-    /// With a deploy token in `MUSTER_DEPLOY_TOKEN`, commands have the role `deployer` in that project,
+    /// With a deploy token in `MUSTER_DEPLOY_TOKEN`, commands have the role `deployer` in that app,
     /// and need no context.
     Create {
-        /// Create a deploy token for this project
+        /// Create a deploy token for this app
         #[arg(short = 'p', long, value_name = "NAME", conflicts_with = "reusable")]
         project_name: Option<String>,
-        /// Name of the deploy token in the history and the audit log [default: PROJECT-ci]
+        /// Name of the deploy token in the history and the audit log [default: APP-ci]
         #[arg(long, value_name = "NAME", requires = "project_name")]
         name: Option<String>,
         /// Number of hosts that can join with it
@@ -42,7 +43,7 @@ enum TokenCommand {
               default_value_if("project_name", clap::builder::ArgPredicate::IsPresent, "365d"))]
         ttl: Duration,
     },
-    /// List the tokens for hosts, the invitations for people, and the deploy tokens
+    /// List join tokens, deploy tokens and invitations
     ///
     /// It asks all hosts, and never shows a secret.
     Ls,
@@ -53,6 +54,8 @@ enum TokenCommand {
     Rm {
         /// An id from `muster access token ls`, the name of a deploy token, or the token itself
         token: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -70,7 +73,7 @@ pub(crate) async fn run(args: TokenArgs, global: ProjectArgs, context: &Context)
             create(reusable, ttl, context).await
         }
         TokenCommand::Ls => list(context).await,
-        TokenCommand::Rm { token } => remove(token, context).await,
+        TokenCommand::Rm { token, dry_run } => remove(token, dry_run, context).await,
     }
 }
 
@@ -113,7 +116,7 @@ async fn create_for_ci(
     context.printer.data(&issued.token)?;
     let (app, name, expires) = (request.app, request.name, show::time(issued.expires));
     context.printer.say(&format!(
-        "can deploy project `{app}` until {expires}; set it as `{TOKEN_VARIABLE}` in the CI job, and \
+        "can deploy app `{app}` until {expires}; set it as `{TOKEN_VARIABLE}` in the CI job, and \
          revoke it with `muster access token rm {name}`"
     ));
     Ok(Outcome::Done)
@@ -137,7 +140,7 @@ fn row(token: &TokenView) -> Vec<String> {
     vec![token.id.clone(), admits, expires, created_by, token.host.clone()]
 }
 
-async fn remove(token: String, context: &Context) -> CliResult {
+async fn remove(token: String, dry_run: DryRun, context: &Context) -> CliResult {
     let id = match token.parse::<Token>() {
         Ok(token) => token.id(),
         Err(TokenError::NotAToken) if DeployToken::has_prefix(&token) => {
@@ -148,14 +151,30 @@ async fn remove(token: String, context: &Context) -> CliResult {
         Err(TokenError::NotAToken) => token,
         Err(error) => return Err(CliError::user(error.to_string()).hint(error.hint())),
     };
+    if dry_run.is_set() {
+        let all = context.client().tokens().await?;
+        warn_unresponsive(&context.printer, &all.silent);
+        let is_named = |one: &&TokenView| one.project.is_some() && one.name.as_ref() == Some(&id);
+        // The error does not repeat the argument, which may be a damaged secret.
+        let found =
+            all.tokens.iter().find(|one| one.id == id || is_named(one)).ok_or_else(|| {
+                CliError::user("there is no such token")
+                    .hint("list them with `muster access token ls`")
+            })?;
+        return dry_run::finish(&[format!("revoke {}", describe(found))], context);
+    }
     context.set_interrupt_hint("it may have been revoked; check with `muster access token ls`");
     let removed = context.client().remove_token(&RemoveToken { id }).await?;
     context.print_if_json(&removed)?;
-    let TokenView { id, name, project, host, .. } = removed;
-    context.printer.say(&match name {
-        Some(name) if project.is_some() => format!("revoked deploy token `{name}`"),
-        Some(name) => format!("revoked invitation `{id}` for `{name}` on host `{host}`"),
-        None => format!("revoked token `{id}` on host `{host}`"),
-    });
+    context.printer.say(&format!("revoked {}", describe(&removed)));
     Ok(Outcome::Done)
+}
+
+fn describe(token: &TokenView) -> String {
+    let TokenView { id, name, project, host, .. } = token;
+    match name {
+        Some(name) if project.is_some() => format!("deploy token `{name}`"),
+        Some(name) => format!("invitation `{id}` for `{name}` on host `{host}`"),
+        None => format!("token `{id}` on host `{host}`"),
+    }
 }

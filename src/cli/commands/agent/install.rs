@@ -14,6 +14,7 @@ use super::unit::{absolute, unit};
 use super::{AgentEntry, RunArgs};
 use crate::Context;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use muster_runtime::config::DEFAULT_DATA_DIR;
 use muster_runtime::telemetry::chain;
 
@@ -46,7 +47,10 @@ pub(crate) struct InstallArgs {
 /// Containers keep running, and the state remains. If no container uses muster's network, this also stops the ingress,
 /// and removes muster's interfaces, routes and packet filter rules.
 #[derive(Debug, clap::Args)]
-pub(crate) struct UninstallArgs {}
+pub(crate) struct UninstallArgs {
+    #[command(flatten)]
+    dry_run: DryRun,
+}
 
 pub(crate) async fn install(args: &InstallArgs, context: &Context) -> CliResult {
     let program = std::env::current_exe()
@@ -78,7 +82,7 @@ pub(crate) async fn install(args: &InstallArgs, context: &Context) -> CliResult 
 }
 
 pub(crate) async fn uninstall(
-    _: &UninstallArgs,
+    args: &UninstallArgs,
     entry: AgentEntry,
     context: &Context,
 ) -> CliResult {
@@ -87,6 +91,13 @@ pub(crate) async fn uninstall(
     if !path.exists() {
         context.printer.say(&format!("`{}` does not exist; nothing to remove", path.display()));
         return Ok(Outcome::Done);
+    }
+    if args.dry_run.is_set() {
+        let mut changes = vec![format!("stop the agent, and remove `{}`", path.display())];
+        if !muster_network::has_containers().unwrap_or(true) {
+            changes.push("stop the ingress, and remove muster's network settings".to_owned());
+        }
+        return dry_run::finish(&changes, context);
     }
     let data_dir = data_dir_of(&command_line(&main_pid()?)).unwrap_or(DEFAULT_DATA_DIR.into());
     systemctl(&["disable", "--now", UNIT_NAME])?;

@@ -6,6 +6,7 @@ use crate::Context;
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::DryRun;
 use crate::ui::terminal;
 use muster_api::SubmitRequest;
 use muster_logic::state::backup::Contents;
@@ -25,6 +26,7 @@ pub(super) async fn restore_apps(
     contents: &Contents,
     apps: &[AppName],
     yes: bool,
+    dry_run: DryRun,
     context: &Context,
 ) -> CliResult {
     let found = apps.iter().map(|app| {
@@ -44,6 +46,10 @@ pub(super) async fn restore_apps(
         let revision = if is_same { revision } else { without_host(revision) };
         let revision = revision.into();
         let preview = client.plan(&revision, true).await?;
+        if dry_run.is_set() {
+            submit::print_plan(&preview, context)?;
+            continue;
+        }
         context
             .printer
             .say(&format!("restoring app `{app}` to revision {} of the backup", old.sequence));

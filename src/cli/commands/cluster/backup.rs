@@ -15,7 +15,7 @@ use muster_model::AppName;
 /// Save the cluster's state and keys to a file, encrypted with a passphrase
 ///
 /// Works on any host. The backup contains the cluster's CA, all apps with their revisions, configs and secrets,
-/// jobs, operators and the settings of hosts. It does not contain volumes (see `muster backup`), images or join tokens.
+/// jobs, people and the settings of hosts. It does not contain volumes (see `muster backup`), images or join tokens.
 /// The file and its passphrase give full control over the cluster, including adding hosts, so store them separately.
 /// The `age` program can decrypt the file too.
 #[derive(Debug, clap::Args)]
@@ -76,7 +76,10 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> CliResult {
         saved.cluster,
         show::count(saved.apps.len(), "app"),
         show::count(saved.hosts.len(), "host"),
-        show::count(saved.operators.len(), "operator"),
+        match saved.operators.len() {
+            1 => "1 person".to_owned(),
+            n_people => format!("{n_people} people"),
+        },
         show::bytes(sealed.len() as u64)
     ));
     if !left.is_empty() {

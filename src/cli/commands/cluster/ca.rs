@@ -2,11 +2,12 @@
 
 use crate::Context;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{Authority, AuthorityHost};
 
-/// Show the certificate authority (CA), whose key admits hosts, and which hosts have it
+/// Show the certificate authority (CA) that admits hosts
 #[derive(Debug, clap::Args)]
 pub(crate) struct CaArgs {
     #[command(subcommand)]
@@ -17,14 +18,11 @@ pub(crate) struct CaArgs {
 enum CaCommand {
     /// Replace the CA
     ///
-    /// Every host has the CA's key. Somebody who was root on a host, or has a copy of its
-    /// disk, can admit hosts, even after that host was removed. So remove the host first, then
-    /// rotate. The old key remains valid only for hosts and operators that exist now. Hosts that
-    /// are offline get the new key when they are back. Join tokens become invalid.
+    /// Every host has the CA's key, so a stolen host can admit others. Remove that host first, then rotate. Current
+    /// hosts and people keep their access, and offline hosts get the new key later. Join tokens become invalid.
     Rotate {
-        /// Accepted for scripts; this command never asks
-        #[arg(short = 'y', long)]
-        yes: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -32,7 +30,12 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> CliResult {
     let client = context.client();
     let (authority, message) = match args.command {
         None => (client.authority().await?, "is in use"),
-        Some(CaCommand::Rotate { yes: _ }) => {
+        Some(CaCommand::Rotate { dry_run }) if dry_run.is_set() => {
+            let number = client.authority().await?.number;
+            let changes = [format!("replace CA {number}"), "invalidate all join tokens".to_owned()];
+            return dry_run::finish(&changes, context);
+        }
+        Some(CaCommand::Rotate { dry_run: _ }) => {
             context.set_interrupt_hint("it may have been rotated; check with `muster cluster ca`");
             (client.rotate_authority().await?, "is new")
         }

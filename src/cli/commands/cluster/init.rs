@@ -34,8 +34,7 @@ pub(crate) struct InitArgs {
     /// Addresses of the cluster's containers and services [default: 10.208.0.0/12]
     #[arg(long, value_name = "NETWORK")]
     pool: Option<Ipv4Net>,
-    /// How packets get from host to host: in encrypted tunnels over any network, or unencrypted on
-    /// a trusted layer-2 network
+    /// `quic` uses encrypted tunnels; `direct` is unencrypted, for a trusted layer-2 network
     #[arg(long, value_enum, default_value_t = OverlayArg::Quic)]
     overlay: OverlayArg,
     /// Label for placement; can be repeated
@@ -54,7 +53,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> CliResult {
         labels: args::labels(args.labels),
     };
     let status = context.client().init(&request).await?;
-    report_membership(&status, "created a cluster with this host", context)?;
+    report_membership(&status, "created a cluster with this machine", context)?;
     context
         .printer
         .say("to add a host, run `muster access token create` here and `muster cluster join TOKEN` there");
@@ -70,11 +69,10 @@ pub(crate) fn report_membership(
     if context.json {
         return context.printer.json(status);
     }
-    let cluster = status.cluster.as_deref().unwrap_or("?");
     let address = status.address.map_or_else(String::new, |address| format!(" at {address}"));
-    let (name, alive) =
-        (&status.name, crate::ui::show::count(status.hosts_alive as usize, "live host"));
-    let message = format!("{what}: host `{name}`{address}, cluster `{cluster}` of {alive}");
-    context.printer.say(&message);
+    context.printer.say(&format!("{what} as host `{}`{address}", status.name));
+    let cluster = status.cluster.as_deref().unwrap_or("?");
+    let alive = crate::ui::show::count(status.hosts_alive as usize, "live host");
+    context.printer.detail(&format!("cluster `{cluster}` has {alive}"));
     Ok(())
 }

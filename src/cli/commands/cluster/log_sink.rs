@@ -3,6 +3,7 @@
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::destinations;
 use crate::ui::show::Column;
 use muster_api::{AddLogSink, LogSinkView, NameRequest};
@@ -35,6 +36,8 @@ enum LogSinkCommand {
         /// Do not send a test line
         #[arg(long)]
         no_test: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// List the sinks, and the hosts that cannot reach them
     Ls,
@@ -42,15 +45,21 @@ enum LogSinkCommand {
     Rm {
         /// Name of the sink
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
 pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> CliResult {
     let client = context.client();
     match args.command {
-        LogSinkCommand::Add { name, url, apps, no_test } => {
+        LogSinkCommand::Add { name, url, apps, no_test, dry_run } => {
             context.set_interrupt_hint("nothing was changed");
             let url = destinations::url(url, context).await?;
+            if dry_run.is_set() {
+                let known = client.log_sinks().await?.into_iter().map(|sink| sink.name);
+                return dry_run::store("log sink", &name, known, context);
+            }
             context.set_interrupt_hint(
                 "it may have been stored; check with `muster cluster log-sink ls`",
             );
@@ -73,7 +82,11 @@ pub(crate) async fn run(args: LogSinkArgs, context: &Context) -> CliResult {
             }
             Ok(Outcome::Done)
         }
-        LogSinkCommand::Rm { name } => {
+        LogSinkCommand::Rm { name, dry_run } if dry_run.is_set() => {
+            let known = client.log_sinks().await?.into_iter().map(|sink| sink.name);
+            dry_run::remove("log sink", &name, known, context)
+        }
+        LogSinkCommand::Rm { name, dry_run: _ } => {
             let message = format!("log sink `{name}` was removed");
             stored::finish(client.remove_log_sink(&NameRequest { name }).await?, &message, context)
         }

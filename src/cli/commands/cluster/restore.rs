@@ -8,18 +8,17 @@ use super::init;
 use super::passphrase::PassphraseArgs;
 use super::{app, report_excluded};
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::{show, terminal};
 use crate::{Context, args};
 use muster_api::{RestoreRequest, Status};
 use muster_logic::state::backup::{Contents, ExcludedData};
 use muster_model::{AppName, Backup};
 
-/// Restore a cluster from a backup, with this host as its first member
+/// Restore a cluster from a backup, starting with this host
 ///
-/// Use this when all hosts are lost. This host must not belong to a cluster. The CA stays the same, so
-/// operators' contexts keep working. Apps start here, and on other hosts once they join with `muster access token create` and
-/// `muster cluster join`. Old hosts are listed as dead: services with data wait for theirs, and an old host that comes back is
-/// a member again. In a running cluster, `--app` restores single apps.
+/// Use this when all hosts are lost, on a host without a cluster. Contexts keep working. Old hosts are listed as dead
+/// until they come back, and services with data wait for them. In a running cluster, `--app` restores single apps.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreArgs {
     /// Backup file; `-` is standard input
@@ -43,6 +42,8 @@ pub(crate) struct RestoreArgs {
     #[arg(short = 'y', long)]
     yes: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     passphrase: PassphraseArgs,
 }
 
@@ -59,7 +60,11 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
     print_contents(&backup, &contents, context);
     if !args.apps.is_empty() {
         let apps: Vec<AppName> = args.apps.iter().map(AppName::new).collect();
-        return app::restore_apps(&backup, &contents, &apps, args.yes, context).await;
+        return app::restore_apps(&backup, &contents, &apps, args.yes, args.dry_run, context).await;
+    }
+    if args.dry_run.is_set() {
+        let change = format!("restore cluster `{}` with this host as its first", backup.cluster);
+        return dry_run::finish(&[change], context);
     }
     context
         .printer
@@ -74,7 +79,7 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> CliResult {
     };
     context.set_interrupt_hint("the cluster may have been restored; check with `muster host ls`");
     let status = context.client().restore(&request).await?;
-    init::report_membership(&status, "restored the cluster", context)?;
+    init::report_membership(&status, "restored the cluster with this machine", context)?;
     context
         .printer
         .say("to add a host, run `muster access token create` here and `muster cluster join TOKEN` there");
@@ -116,7 +121,7 @@ fn print_contents(backup: &Backup, contents: &Contents, context: &Context) {
     list("apps", contents.apps().iter().map(ToString::to_string).collect());
     let hosts = contents.hosts().into_iter();
     list("hosts", hosts.map(|(_, host)| format!("{} ({})", host.name, host.address)).collect());
-    list("operators", contents.operators());
+    list("people", contents.operators());
     let left = contents.left();
     if !left.is_empty() {
         printer.say("not included, because it was stored on the hosts:");

@@ -30,7 +30,7 @@ pub(super) enum NameKind {
     Image,
     Job,
     Network,
-    Operator,
+    Person,
     Profile,
     Secret,
     Service,
@@ -105,7 +105,7 @@ impl NameSource {
             | NameKind::Host
             | NameKind::Image
             | NameKind::Network
-            | NameKind::Operator
+            | NameKind::Person
             | NameKind::Secret
             | NameKind::Volume => BTreeSet::new(),
         }
@@ -118,7 +118,7 @@ impl NameSource {
             NameKind::Context | NameKind::Profile => BTreeSet::new(),
             NameKind::App => client.apps().await?.iter().map(|app| app.app.to_string()).collect(),
             NameKind::Host => client.nodes().await?.into_iter().map(|node| node.name).collect(),
-            NameKind::Operator => {
+            NameKind::Person => {
                 client.operators().await?.into_iter().map(|operator| operator.name).collect()
             }
             NameKind::Network => {

@@ -39,7 +39,7 @@ pub(super) struct AddArgs {
     /// Deploy a commit only after `muster git approve`
     #[arg(long)]
     approve: bool,
-    /// Deploy with the rights of a member of the project. Admins of a project may use this
+    /// Deploy with the rights of a member of the app. Admins of an app may use this
     #[arg(long)]
     confined: bool,
     /// Variable for the Compose file; without a value, that of this shell. Can be repeated
@@ -83,7 +83,7 @@ pub(super) async fn run(args: AddArgs, global: ProjectArgs, context: &Context) -
         ClientError::Refused(error)
             if error.kind == ErrorKind::Forbidden && !args.confined && !is_path(&args.url) =>
         {
-            error.hint("ask an operator; admins of a project can add `--confined`").into()
+            error.hint("ask an operator; admins of an app can add `--confined`").into()
         }
         error => error.into(),
     })?;
@@ -130,7 +130,7 @@ impl AddArgs {
         let ProjectArgs { files, rest } = global.merge(self.project.clone());
         let CommonProjectArgs { project_name, project_directory, profiles, env_files, .. } = rest;
         if project_directory.is_some() {
-            let message = "`--project-directory` does not apply to a repository";
+            let message = "`--app-directory` does not apply to a repository";
             return Err(CliError::new(Kind::Usage, message).hint("use `--path`"));
         }
         let texts = |paths: Vec<PathBuf>| {

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use crate::deploy::submit;
 use crate::errors::{CliError, CliResult, Outcome, if_found};
 use crate::ui::show::Column;
-use crate::ui::{printer, show};
+use crate::ui::{printer, show, wrap};
 use crate::{Context, args};
 use muster_api::client::Client;
 use muster_api::{GitPlan, GitState, GitView, short_commit};
@@ -89,10 +89,12 @@ pub(super) async fn show(app: &AppName, context: &Context) -> CliResult {
     if context.json {
         return context.finish_with_json(&view);
     }
+    let width = printer::stdout_width().map_or(usize::MAX, usize::from);
     for (label, text) in fields(&view) {
         for (index, line) in text.lines().enumerate() {
             let label = if index == 0 { label } else { "" };
-            context.printer.data(&format!("{label:LABEL_WIDTH$}{}", printer::line(line)))?;
+            let line = format!("{label:LABEL_WIDTH$}{}", printer::line(line));
+            context.printer.data(&wrap::lines(&line, LABEL_WIDTH, width).join("\n"))?;
         }
     }
     if let Some(plan) = &view.pending_plan {
@@ -120,7 +122,7 @@ fn fields(view: &GitView) -> Vec<(&'static str, String)> {
         ("url", view.url.clone()),
         ("branch", view.branch.clone()),
         ("path", view.path.clone()),
-        ("rights", if view.confined { "confined to the project" } else { "" }.to_owned()),
+        ("rights", if view.confined { "confined to the app" } else { "" }.to_owned()),
         ("polled", format!("every {every:#} by {}{checked}", view.host)),
         ("running", show::or_dash(&commit(&view.running_commit, &view.running_subject))),
         ("approver", view.approved_by.clone().unwrap_or_default()),

@@ -3,6 +3,7 @@
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::{self, Column};
 use muster_api::{RepositoryUrl, WebhookRequest, WebhookView};
 
@@ -17,7 +18,7 @@ pub(super) struct WebhookArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum WebhookCommand {
-    /// Create the webhook of a repository, and print its address and secret
+    /// Create a webhook, and print its address and secret
     Create {
         /// The repository, as in `muster git ls`
         url: String,
@@ -31,6 +32,8 @@ enum WebhookCommand {
     Rm {
         /// The repository
         url: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -46,14 +49,7 @@ pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
             context.printer.data(&format!("address  {}", new.webhook.endpoint))?;
             context.printer.data(&format!("secret   {}", new.secret))?;
             context.printer.say("add both as a push webhook in the repository's settings; the secret is not shown again");
-            if client.floating_addresses().await.is_ok_and(|all| all.is_empty())
-                && client.nodes().await.is_ok_and(|all| all.len() > 1)
-            {
-                context.printer.say(
-                    "this address fails with its host; for one that does not, run `muster network address \
-                     add`, and then `muster git webhook ls`",
-                );
-            }
+            explain_address(context).await;
             Ok(Outcome::Done)
         }
         WebhookCommand::Ls => {
@@ -62,13 +58,35 @@ pub(super) async fn run(args: WebhookArgs, context: &Context) -> CliResult {
             context.print_list(&all, |hook| &hook.url, &columns, row)?;
             if all.is_empty() {
                 context.printer.say("no webhooks; create one with `muster git webhook create URL`");
+            } else if !context.json {
+                explain_address(context).await;
             }
             Ok(Outcome::Done)
         }
-        WebhookCommand::Rm { url } => {
+        WebhookCommand::Rm { url, dry_run } if dry_run.is_set() => {
+            let known = client.webhooks().await?.into_iter().map(|hook| hook.url);
+            dry_run::remove("webhook", &url, known, context)
+        }
+        WebhookCommand::Rm { url, dry_run: _ } => {
             let removed = client.remove_webhook(&RepositoryUrl { url }).await?;
             stored::finish(removed, "the webhook was removed", context)
         }
+    }
+}
+
+/// Says that the address belongs to one host, unless the cluster has a floating address or no other host.
+async fn explain_address(context: &Context) {
+    let client = context.client();
+    if client.floating_addresses().await.is_ok_and(|all| all.is_empty())
+        && client.nodes().await.is_ok_and(|all| all.len() > 1)
+    {
+        context.printer.say(
+            "this is the address of the host that answered; that of any other host works too, while it is up",
+        );
+        context.printer.say(
+            "for an address that survives a host failure, run `muster network address add`, then `muster git \
+             webhook ls`",
+        );
     }
 }
 

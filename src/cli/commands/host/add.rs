@@ -308,6 +308,7 @@ async fn bootstrap(
     }
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     let user = user.unwrap_or_else(|| "admin".to_owned());
+    // The old spelling, because the machine may run an earlier release.
     let script = format!("{BINARY_PATH} operator create {} --json", shell_quote(&user));
     let invited = machine.run(&script).await?;
     let invitation: OperatorToken =

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::volumes::{self, Moves};
 use crate::deploy::drain::{self, DrainResult};
+use crate::deploy::stored::report_copies;
 use crate::deploy::submit::show_changes;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
 use crate::ui::printer::Paint;
@@ -45,7 +46,7 @@ pub(crate) struct DrainArgs {
     /// Also move volumes, with the services that mount them, as `muster volume mv` does
     #[arg(long, conflicts_with = "detach")]
     with_volumes: bool,
-    /// Replace unused copies of these volumes on their new hosts, which are set aside for 7 days
+    /// Replace unused copies of these volumes on their new hosts, which become local copies for 7 days
     #[arg(long, requires = "with_volumes")]
     replace: bool,
     #[command(flatten)]
@@ -74,9 +75,6 @@ struct CommonArgs {
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
-    /// Accepted for scripts; this command never asks
-    #[arg(short = 'y', long)]
-    yes: bool,
 }
 
 /// Output of `--json`.
@@ -155,8 +153,8 @@ async fn apply(
     context.set_interrupt_hint(drain::status_hint(&plan.host));
     let HostChanged { host, stored, alive, .. } = &changed;
     if changed.changed {
-        let hosts = show::count(*alive as usize, "host");
-        context.printer.say(&format!("host `{host}` {message}: stored on {stored} of {hosts}"));
+        context.printer.say(&format!("host `{host}` {message}"));
+        report_copies(*stored, *alive, context);
     } else {
         context.printer.say(&format!("host `{host}` {message} already"));
     }

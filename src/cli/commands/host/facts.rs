@@ -45,6 +45,7 @@ if [ ! -S /run/muster.sock ] && has ss && [ -n "$(ss -Hlun 'sport = :7400')" ]; 
 if has ss; then
   say listening "$(ss -Hltnp | awk '!/"muster"|"exe"/ { sub(".*:", "", $4); printf "%s ", $4 }')"
 fi
+# The old spelling, which every release knows.
 nodes() { "${path:-muster}" --socket /run/muster.sock nodes --json; }
 [ -x "$path" ] || path=
 if ! listed=$(nodes 2>/dev/null) && [ -n "$(ls -A /var/lib/muster 2>/dev/null)" ]; then

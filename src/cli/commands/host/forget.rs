@@ -1,17 +1,18 @@
 //! `muster host forget`.
 
 use crate::Context;
+use crate::deploy::stored::report_copies;
 use crate::deploy::submit::show_changes;
 use crate::errors::{CliResult, Outcome};
-use crate::ui::show;
+use crate::ui::terminal;
 use muster_api::RemoveRequest;
 
 /// Give up a host that has failed for good
 ///
 /// To retire a machine that still works, use `muster host rm`.
 ///
-/// Each agent refuses its key once it is notified, and its replicas run elsewhere. If it comes back, it
-/// deletes its containers and keeps its volumes.
+/// Shows the plan and asks first. The replicas start elsewhere, and data that only this host has is given up. If the
+/// host comes back, it deletes its containers and keeps its volumes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForgetArgs {
     /// Name or id of the host, as `muster host ls` shows it
@@ -22,13 +23,20 @@ pub(crate) struct ForgetArgs {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Accepted for scripts; this command never asks
+    /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
 }
 
+impl ForgetArgs {
+    /// Returns the arguments with `--yes`.
+    pub(crate) fn confirmed(self) -> Self {
+        Self { yes: true, ..self }
+    }
+}
+
 pub(crate) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
-    let ForgetArgs { host, force, dry_run, yes: _ } = args;
+    let ForgetArgs { host, force, dry_run, yes } = args;
     context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let preview = RemoveRequest { host, force, dry_run: true };
@@ -37,6 +45,11 @@ pub(crate) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
     let done = if dry_run {
         planned
     } else {
+        if !yes {
+            let name = &planned.name;
+            context.printer.say(&format!("host `{name}` and the data on it will be given up"));
+        }
+        terminal::confirm(yes, &context.printer).await?;
         context.set_interrupt_hint("it may have been removed; check with `muster host ls`");
         // Uses the id, because another host could get the name in the meantime.
         let host = planned.id.to_string();
@@ -48,16 +61,10 @@ pub(crate) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
         context.printer.say(&format!("host `{name}` would be removed; nothing was changed"));
         return Ok(Outcome::Done);
     }
-    let (stored, hosts) = (done.stored, show::count(done.alive as usize, "live host"));
-    context.printer.say(&format!("removed host `{name}`; stored on {stored} of {hosts}"));
+    context.printer.say(&format!("removed host `{name}`"));
     context.printer.say(
         "if someone may have copied its keys, run `muster cluster ca rotate` to invalidate them",
     );
-    if stored < 2.min(done.alive) {
-        context.printer.warn(
-            "only this host has stored the removal; the others will be notified as soon as \
-             possible",
-        );
-    }
+    report_copies(done.stored, done.alive, context);
     Ok(Outcome::Done)
 }

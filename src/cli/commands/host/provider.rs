@@ -8,11 +8,10 @@ use crate::ui::{printer, show};
 use crate::{Context, args};
 use muster_api::{ProviderChange, ProviderDecisionView, ProviderStepView, ProviderView};
 
-/// Add hosts automatically when replicas have no room, and remove them when they are empty
+/// Add and remove hosts automatically
 ///
-/// muster runs a program of yours on one of the hosts. It must be writable only by its owner. It
-/// gets a JSON document on standard input with the missing resources and a join token: see
-/// docs/reference/provider.md.
+/// When replicas have no room or a host is empty, muster runs a program of yours, which only its owner may write to.
+/// The program gets the missing resources and a join token as JSON; see docs/reference/provider.md.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProviderArgs {
     #[command(subcommand)]
@@ -21,7 +20,7 @@ pub(crate) struct ProviderArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum ProviderCommand {
-    /// Show the settings, the current step, and the last decisions with their reasons
+    /// Show the settings, the current step and recent decisions
     Show,
     /// Set the program or its limits; other settings stay
     ///

@@ -107,6 +107,7 @@ pub(crate) async fn prepare(
 ///
 /// If the agent refuses.
 pub(crate) async fn create(machine: &Machine, naming: &HostOptions) -> Result<(), CliError> {
+    // The old spelling, because the machine may run an earlier release.
     machine.run(&format!("{BINARY_PATH} init --json{}", naming.options())).await.map(drop)
 }
 
@@ -120,6 +121,7 @@ pub(crate) async fn join(
     naming: &HostOptions,
     token: &str,
 ) -> Result<Status, CliError> {
+    // The old spelling, as for `init`.
     let script = format!("{BINARY_PATH} join - --json{}", naming.options());
     let stdout = machine.run_with(&script, format!("{token}\n").as_bytes()).await?;
     serde_json::from_str(&stdout).map_err(|error| {

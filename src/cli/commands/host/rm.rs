@@ -73,6 +73,8 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> CliResult {
     let sockets = ControlSockets::create();
     let machine = Machine::connect(&args.machine, args.identity.as_deref(), &sockets).await?;
     remove(&args, &machine, context).await?;
+    context
+        .print_if_json(&serde_json::json!({ "machine": args.machine, "removed": !args.dry_run }))?;
     Ok(Outcome::Done)
 }
 

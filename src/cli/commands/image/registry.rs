@@ -8,6 +8,7 @@ use crate::Context;
 use crate::connection::remote::TOKEN_VARIABLE;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Kind, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::Column;
 use crate::ui::{show, terminal};
 use muster_api::client::Client;
@@ -38,6 +39,8 @@ enum RegistryCommand {
     Logout {
         /// Address of the registry [default: Docker Hub]
         registry: Option<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// List registries with a login
     Ls,
@@ -58,8 +61,13 @@ struct LoginArgs {
 pub(crate) async fn run(args: RegistryArgs, context: &Context) -> CliResult {
     match args.command {
         RegistryCommand::Login(args) => login(args, context).await,
-        RegistryCommand::Logout { registry } => {
+        RegistryCommand::Logout { registry, dry_run } => {
             let registry = name(registry.as_deref());
+            if dry_run.is_set() {
+                let all = stored::of_kind(StoredKind::Login, context).await?;
+                let known = all.iter().map(|file| &file.name.name);
+                return dry_run::remove("login", &registry, known, context);
+            }
             let request = UnstoreRequest { kind: StoredKind::Login, names: vec![registry.clone()] };
             let changed = context.client().unstore(&request).await?;
             let message = format!("the login for `{registry}` was removed");

@@ -3,6 +3,7 @@
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use muster_api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, RotateLocalAuthority};
 
 /// Print the certificate of the cluster's own CA
@@ -29,13 +30,20 @@ enum CaCommand {
         /// Permit only what `--name` lists, and `localhost`
         #[arg(long, requires = "names")]
         only: bool,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
 pub(super) async fn run(args: CaArgs, context: &Context) -> CliResult {
     match args.command {
         None => print(context).await?,
-        Some(CaCommand::Rotate { names, only }) => {
+        Some(CaCommand::Rotate { dry_run, .. }) if dry_run.is_set() => {
+            context.client().local_authority().await?;
+            let change = "replace the cluster's CA and all certificates that it has signed";
+            return dry_run::finish(&[change.to_owned()], context);
+        }
+        Some(CaCommand::Rotate { names, only, dry_run: _ }) => {
             rotate(&RotateLocalAuthority { names, only }, context).await?;
         }
     }

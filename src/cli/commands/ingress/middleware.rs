@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::{self, Column};
 use crate::ui::text_file::read;
 use muster_api::{MiddlewareChange, MiddlewareView};
@@ -15,7 +16,7 @@ use muster_model::{DefaultMiddleware, STORED_SUFFIX};
 pub(super) enum MiddlewareCommand {
     /// List the stored middlewares
     Ls,
-    /// Store the middlewares of a file, or replace those with the same names
+    /// Store or replace the middlewares of a file
     ///
     /// Sites use them with `middlewares: [NAME]` in `x-ingress`, or as `NAME@file` in Traefik labels.
     Add {
@@ -27,6 +28,8 @@ pub(super) enum MiddlewareCommand {
         /// Name of the middleware
         #[arg(value_parser = plain_name)]
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Apply a stored middleware to all sites
     ///
@@ -35,8 +38,8 @@ pub(super) enum MiddlewareCommand {
         /// Name of the middleware
         #[arg(value_parser = plain_name, required_unless_present = "off")]
         name: Option<String>,
-        /// Leave out the sites of a project or service, such as the login page; can be repeated
-        #[arg(long, value_name = "PROJECT[/SERVICE]")]
+        /// Leave out the sites of an app or service, such as the login page; can be repeated
+        #[arg(long, value_name = "APP[/SERVICE]")]
         except: Vec<String>,
         /// Remove the default
         #[arg(long, conflicts_with_all = ["name", "except"])]
@@ -52,7 +55,11 @@ pub(super) async fn run(command: MiddlewareCommand, context: &Context) -> CliRes
     let (change, action) = match command {
         MiddlewareCommand::Ls => return ls(context).await,
         MiddlewareCommand::Add { file } => (MiddlewareChange::Add(read(&file)?), "stored"),
-        MiddlewareCommand::Rm { name } => (MiddlewareChange::Remove(name), "removed"),
+        MiddlewareCommand::Rm { name, dry_run } if dry_run.is_set() => {
+            let all = context.client().middlewares().await?.middlewares;
+            return dry_run::remove("middleware", &name, all.iter().map(|one| &one.name), context);
+        }
+        MiddlewareCommand::Rm { name, dry_run: _ } => (MiddlewareChange::Remove(name), "removed"),
         MiddlewareCommand::Default { name, except, off: _ } => {
             let default = DefaultMiddleware { name, except: except.into_iter().collect() };
             (MiddlewareChange::Default(default), "stored the default")

@@ -12,7 +12,7 @@ use muster_model::{AppName, HANDOVER_COMMAND};
 /// Maximum time until the cluster has applied the change. It starts no container.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serve the labels of an app that has run behind your own reverse proxy
+/// Serve an app that ran behind your own reverse proxy
 ///
 /// muster does not serve the Traefik or Caddy labels of such an app, even after the proxy is gone. This command hands
 /// its addresses over to muster. Only the protection in the labels applies then, not what the proxy's own configuration

@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use crate::Context;
 use crate::deploy::stored;
 use crate::errors::{CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::show::{self, Column};
 use muster_api::{FloatingAddressView, RemoveFloatingAddress};
 use muster_model::FloatingAddress;
 
-/// Manage floating addresses, which move to another host when theirs fails
+/// Manage addresses that move when their host fails
 ///
-/// Published ports and sites answer on them. Point your router's port forwarding and your DNS records at one.
+/// Ports and sites answer on a floating address. Point your router's port forwarding and your DNS records at one.
 #[derive(Debug, clap::Args)]
 pub(super) struct AddressArgs {
     #[command(subcommand)]
@@ -33,6 +34,8 @@ enum AddressCommand {
         /// For clouds: a program that routes the address to a host. The new holder runs `PROGRAM ADDRESS HOST`
         #[arg(long, value_name = "PROGRAM")]
         command: Option<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// List the floating addresses and their holders
     Ls,
@@ -41,6 +44,8 @@ enum AddressCommand {
         /// The address
         #[arg(value_parser = parse_address)]
         address: IpAddr,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -51,7 +56,12 @@ fn parse_address(text: &str) -> Result<IpAddr, &'static str> {
 pub(super) async fn run(args: AddressArgs, context: &Context) -> CliResult {
     let client = context.client();
     match args.command {
-        AddressCommand::Add { address, hosts, command } => {
+        AddressCommand::Add { address, dry_run, .. } if dry_run.is_set() => {
+            let known =
+                client.floating_addresses().await?.into_iter().map(|it| it.settings.address);
+            return dry_run::store("floating address", &address.to_string(), known, context);
+        }
+        AddressCommand::Add { address, hosts, command, dry_run: _ } => {
             context.set_interrupt_hint(
                 "it may have been added; check with `muster network address ls`",
             );
@@ -83,7 +93,12 @@ pub(super) async fn run(args: AddressArgs, context: &Context) -> CliResult {
                 );
             }
         }
-        AddressCommand::Rm { address } => {
+        AddressCommand::Rm { address, dry_run } if dry_run.is_set() => {
+            let known =
+                client.floating_addresses().await?.into_iter().map(|it| it.settings.address);
+            return dry_run::remove("floating address", &address.to_string(), known, context);
+        }
+        AddressCommand::Rm { address, dry_run: _ } => {
             let removed =
                 client.remove_floating_address(&RemoveFloatingAddress { address }).await?;
             return stored::finish(

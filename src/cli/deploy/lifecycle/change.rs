@@ -8,6 +8,7 @@ use crate::args::ProjectArgs;
 use crate::deploy::submit::{Wait, apply_until};
 use crate::deploy::{failures, load};
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run;
 use crate::ui::show;
 use muster_api::{SubmitRequest, edits};
 use muster_model::{
@@ -106,6 +107,9 @@ impl Change {
         chosen: ServiceArgs,
         context: &Context,
     ) -> CliResult {
+        if chosen.dry_run.is_set() {
+            return self.preview(command, context);
+        }
         let wait = Wait::from_flags(chosen.detach, chosen.wait_timeout);
         let wait = if chosen.until_ready { wait } else { wait.for_dialect(context.dialect) };
         let command = match chosen.services.as_slice() {
@@ -113,6 +117,17 @@ impl Change {
             some => format!("{command} {}", some.join(" ")),
         };
         self.apply(&command, done, wait, context).await
+    }
+
+    /// Ends a dry run of `command`.
+    pub(crate) fn preview(&self, command: &str, context: &Context) -> CliResult {
+        let verb = match command {
+            "rm" | "down" => "remove the containers of",
+            "kill" => "send the signal to",
+            verb => verb,
+        };
+        let changes = self.names.iter().map(|name| format!("{verb} service `{name}`"));
+        dry_run::finish(&Vec::from_iter(changes), context)
     }
 
     /// See [`Change::submit`].
