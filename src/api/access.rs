@@ -141,7 +141,7 @@ impl Access {
                  whole cluster",
                 me.name
             ))
-            .hint("ask an operator; `muster access apps` shows the projects that you can use")),
+            .hint("ask an operator; `muster access apps` shows the apps that you can use")),
             (Self::LookApp, _) => in_project(ProjectRole::Viewer),
             (Self::ChangeApp, _) => in_project(ProjectRole::Deployer),
             (Self::ManageApp, _) => in_project(ProjectRole::Admin),

@@ -156,7 +156,7 @@ pub(crate) fn require_project(me: &Permissions) -> Result<(), ApiError> {
         return Ok(());
     }
     let (name, role) = (&me.name, ProjectRole::Deployer);
-    Err(forbidden(format!("permission denied: `{name}` has no role in any project")).hint(format!(
-        "ask an operator or an admin of the project to run `muster access grant PROJECT {name} {role}`"
+    Err(forbidden(format!("permission denied: `{name}` has no role in any app")).hint(format!(
+        "ask an operator or an admin of the app to run `muster access grant APP {name} {role}`"
     )))
 }

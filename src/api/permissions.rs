@@ -55,11 +55,11 @@ impl Permissions {
             return Err(read_only(name));
         }
         let problem = match self.projects.get(app) {
-            Some(role) => format!("has the role `{role}` in project `{app}`, but needs `{needed}`"),
-            None => format!("has no role in project `{app}`"),
+            Some(role) => format!("has the role `{role}` in app `{app}`, but needs `{needed}`"),
+            None => format!("has no role in app `{app}`"),
         };
         Err(forbidden(format!("permission denied: `{name}` {problem}")).hint(format!(
-            "ask an operator or an admin of the project to run `muster access grant {app} {name} \
+            "ask an operator or an admin of the app to run `muster access grant {app} {name} \
              {needed}`"
         )))
     }
@@ -86,11 +86,8 @@ impl Permissions {
         if !self.is_member() || self.projects.values().any(|role| *role >= ProjectRole::Deployer) {
             return Ok(());
         }
-        Err(forbidden(format!(
-            "permission denied: `{}` is not a deployer of any project",
-            self.name
-        ))
-        .hint("ask an operator or an admin of the project for the role `deployer`"))
+        Err(forbidden(format!("permission denied: `{}` is not a deployer of any app", self.name))
+            .hint("ask an operator or an admin of the app for the role `deployer`"))
     }
 
     /// Checks that a member is an admin of some project.
@@ -99,8 +96,8 @@ impl Permissions {
             return Ok(());
         }
         let name = &self.name;
-        Err(forbidden(format!("permission denied: `{name}` is not an admin of any project"))
-            .hint("ask an operator or an admin of the project"))
+        Err(forbidden(format!("permission denied: `{name}` is not an admin of any app"))
+            .hint("ask an operator or an admin of the app"))
     }
 }
 

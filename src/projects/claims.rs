@@ -138,7 +138,7 @@ impl Claims<'_> {
                 names_on(revision, deployment, network).chain([name.as_str().to_ascii_lowercase()]);
             let taken =
                 names.filter(|it| self.owners.hostname(self.app, network, it) != Owner::Project);
-            let hint = "choose a name without a dot that no other project has there";
+            let hint = "choose a name without a dot that no other app has there";
             all.extend(taken.map(|it| {
                 claim(format!("the name `{it}` on the shared network `{network}`"), hint)
             }));
@@ -157,7 +157,7 @@ impl Claims<'_> {
     }
 
     pub(crate) fn image(&self, image: &str) -> Option<Claim> {
-        let what = format!("the image `{image}`, which is an id or was built by another project");
+        let what = format!("the image `{image}`, which is an id or was built by another app");
         let is_theirs = self.owners.image(self.app, image) != Owner::Project;
         registry_claim(image).or_else(|| is_theirs.then(|| claim(what, OPERATOR_HINT)))
     }
@@ -214,23 +214,22 @@ impl Claims<'_> {
             );
         }
         claim(
-            format!("the {kind} `{name}`, whose name is outside of the project"),
-            format!("use a name that starts with `{}_` and that no other project uses", self.app),
+            format!("the {kind} `{name}`, whose name is outside of the app"),
+            format!("use a name that starts with `{}_` and that no other app uses", self.app),
         )
     }
 
     fn service_name(&self, name: &ServiceName) -> Option<Claim> {
         let is_free =
             is_valid_name(name.as_str()) && self.owners.service(self.app, name) == Owner::Project;
-        let what =
-            format!("the service name `{name}`, which is invalid or taken by another project");
+        let what = format!("the service name `{name}`, which is invalid or taken by another app");
         (!is_free).then(|| claim(what, "rename it"))
     }
 
     pub(crate) fn container_name(&self, name: &str) -> Option<Claim> {
         let is_free =
             is_valid_name(name) && self.owners.container(self.app, name) == Owner::Project;
-        let what = format!("the container name `{name}`, which belongs to another project");
+        let what = format!("the container name `{name}`, which belongs to another app");
         (!is_free).then(|| claim(what, "choose another name"))
     }
 
@@ -243,10 +242,9 @@ impl Claims<'_> {
                 format!("publish port {PORT_MIN} or higher, use `x-ingress`, or ask an operator"),
             ),
             Owner::Project => return None,
-            Owner::Other => claim(
-                format!("{}, which another project publishes", name()),
-                "publish another port",
-            ),
+            Owner::Other => {
+                claim(format!("{}, which another app publishes", name()), "publish another port")
+            }
             Owner::Muster => {
                 claim(format!("{}, which muster uses", name()), "publish another port")
             }

@@ -130,7 +130,7 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     );
     let single = [
         privileged.then(|| "`privileged: true`".to_owned()),
-        sees_cluster.then(|| "a Docker socket that shows other projects".to_owned()),
+        sees_cluster.then(|| "a Docker socket that shows other apps".to_owned()),
         unless_allowed("pid", pid.as_ref(), &[]),
         unless_allowed("ipc", ipc.as_ref(), &["private", "shareable", "none"]),
         unless_allowed("userns_mode", userns.as_ref(), &[]),

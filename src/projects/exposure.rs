@@ -36,12 +36,12 @@ fn problem(owners: &Owners<'_>, revision: &Revision, locks: &Locks<'_>) -> Optio
         let host = || {
             let host =
                 hosts(labels).into_iter().find(|it| owners.site(app, it) != Owner::Project)?;
-            Some(format!("another project serves the host name `{host}`"))
+            Some(format!("another app serves the host name `{host}`"))
         };
         let name = || {
             let mut names = claimed(app, service, labels).into_iter();
             let name = names.find(|name| owners.proxy_name(app, name) != Owner::Project)?;
-            Some(format!("another project uses {name}"))
+            Some(format!("another app uses {name}"))
         };
         unknown.or_else(host).or_else(name).map(|reason| format!("{reason} of service `{service}`"))
     })
@@ -107,11 +107,11 @@ pub fn advice(state: &State, revision: &Revision) -> Option<Advice> {
     let reason = problem(&Owners::of(state), revision, &Locks::of(revision))?;
     Some(Advice {
         message: format!(
-            "proxies outside of project `{}` see none of its labels, because it has members: {reason}",
+            "proxies outside of app `{}` see none of its labels, because it has members: {reason}",
             revision.app
         ),
         hint: Some(
-            "change or remove that label; the guide to projects lists the allowed ones".to_owned(),
+            "change or remove that label; the guide to access lists the allowed ones".to_owned(),
         ),
     })
 }

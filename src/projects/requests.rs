@@ -191,7 +191,7 @@ pub fn check_pull(state: &State, member: &str, reference: &str) -> Result<(), Ap
         return Ok(());
     }
     Err(forbidden(format!(
-        "members may not update the image `{reference}`: another project or a service with access \
+        "members may not update the image `{reference}`: another app or a service with access \
          to its host uses it"
     ))
     .hint("specify a version or digest in `image`, without `pull_policy: always`"))
@@ -245,8 +245,8 @@ pub fn check_build(state: &State, member: &str, build: &BuildImage) -> Result<()
         return Ok(());
     }
     Err(forbidden(format!(
-        "members may not build `{reference}`: the name is outside of their projects, or a service \
+        "members may not build `{reference}`: the name is outside of their apps, or a service \
          with access to its host uses it"
     ))
-    .hint("remove `image` from the service, so that it is named `PROJECT-SERVICE`"))
+    .hint("remove `image` from the service, so that it is named `APP-SERVICE`"))
 }

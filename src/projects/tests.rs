@@ -93,7 +93,7 @@ fn members_only_get_a_docker_socket_for_their_project() {
     }
     for label in ["cluster:/s", "read-only:/s"] {
         let keys = format!("labels: {{muster.docker-api: '{label}'}}");
-        check(&cluster, &keys, "", "shows other projects");
+        check(&cluster, &keys, "", "shows other apps");
     }
 }
 
@@ -142,10 +142,10 @@ fn resources_of_other_projects_are_refused() {
         ("networks: [a]", "networks: {a: {name: blog_other}}", "the network `blog_other`"),
         ("secrets: [a]", "secrets: {a: {external: true}}", "the cluster's secret `a`"),
         ("configs: [a]", "configs: {a: {external: true}}", "the cluster's config `a`"),
-        ("x-ingress: blog.example.org", "", "whose host name another project serves"),
-        ("x-ingress: www.eu.example.org", "", "whose host name another project serves"),
+        ("x-ingress: blog.example.org", "", "whose host name another app serves"),
+        ("x-ingress: www.eu.example.org", "", "whose host name another app serves"),
         ("x-ingress: '*.example.org'", "", "the wildcard address"),
-        ("ports: ['8080:80']", "", "port 8080/tcp, which another project publishes"),
+        ("ports: ['8080:80']", "", "port 8080/tcp, which another app publishes"),
         ("ports: ['443:443']", "", "the privileged port 443/tcp"),
         ("container_name: db", "", "the container name `db`"),
         ("container_name: blog-web-1", "", "the container name `blog-web-1`"),

@@ -40,13 +40,13 @@ pub enum RemoteError {
     #[error("the certificate has expired")]
     Expired,
     /// The operator was removed.
-    #[error("this operator was removed from the cluster")]
+    #[error("your access to the cluster was removed")]
     Removed,
     /// The member has too many operator connections.
-    #[error("too many operator connections to the host at {0}")]
+    #[error("too many client connections to the host at {0}")]
     Busy(SocketAddr),
     /// A host answered, but one side rejected the other.
-    #[error("the host at {address} was rejected, or rejected this operator")]
+    #[error("the host at {address} was rejected, or rejected your key")]
     Refused {
         /// Where.
         address: SocketAddr,

@@ -70,7 +70,7 @@ impl Purpose {
     pub(super) fn describe(&self) -> &'static str {
         match self {
             Self::Host => "a host",
-            Self::Operator(_) => "an operator",
+            Self::Operator(_) => "a person",
         }
     }
 }

@@ -54,7 +54,7 @@ pub fn notes(view: &ClusterView<'_>, app: &AppName) -> Vec<Advice> {
 pub fn findings(view: &ClusterView<'_>, shared: &BTreeSet<AppName>) -> Vec<Finding> {
     let undecided = shared.iter().filter(|app| project_egress(view.state, app).is_none());
     let open = undecided.map(|app| {
-        let found = format!("members of project `{app}` reach the LAN and the hosts");
+        let found = format!("members of app `{app}` reach the LAN and the hosts");
         let remedy =
             format!("run `muster access limit {app} --egress internet`, or `any` to keep this");
         Finding::warning("egress", found, remedy)

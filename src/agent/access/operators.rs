@@ -66,7 +66,7 @@ pub(crate) async fn invite(
 pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(good) {
-        return Err(ApiError::user(format!("invalid operator name `{name}`"))
+        return Err(ApiError::user(format!("invalid name `{name}`"))
             .hint(format!("use at most {NAME_MAX} letters, digits, `-`, `_`, `.` and `@`")));
     }
     Ok(())
@@ -79,9 +79,8 @@ pub(super) fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
 }
 
 fn name_taken(name: &str, id: &HostId) -> ApiError {
-    ApiError::user(format!("there is already an operator `{name}` (id {id})")).hint(format!(
-        "choose another name, or remove that operator with `muster access rm {name}`"
-    ))
+    ApiError::user(format!("there is already a person `{name}` (id {id})"))
+        .hint(format!("choose another name, or remove that person with `muster access rm {name}`"))
 }
 
 /// Returns the members' addresses, live ones first.
@@ -124,7 +123,7 @@ impl Agent {
         let (is_used, namesake, members) = query.await.map_err(refused)?;
         if is_used {
             return Err(refused(ApiError::user(format!(
-                "the key {id} already belongs to a host or another operator"
+                "the key {id} already belongs to a host or another person"
             ))));
         }
         if let Some(other) = namesake {
@@ -135,7 +134,7 @@ impl Agent {
         let event = Event::LetIn(id.clone(), operator);
         let delta = cluster.changes.apply(event).await.map_err(refused)?;
         self.replicate(cluster, delta).await.map_err(refused)?;
-        tracing::info!(%id, name, %role, %address, "admitting an operator");
+        tracing::info!(%id, name, %role, %address, "admitting a person");
         Ok(encode(&Greeting { members }))
     }
 
@@ -174,7 +173,7 @@ impl Agent {
         };
         if matches!(principal, Principal::Operator(caller) if is_own(caller)) {
             // The operator would not receive the response.
-            return Err(ApiError::user("an operator cannot remove itself")
+            return Err(ApiError::user("you cannot remove your own access")
                 .hint("ask another operator, or run this on a cluster host"));
         }
         // Revoke what belongs to the name first: the command cannot be retried once the operator is removed.
@@ -182,7 +181,7 @@ impl Agent {
         end_sessions(self, cluster, &name).await?;
         let (stored, alive) = self.revoke_key(cluster, id.clone()).await?;
         tokens::deploy::forget(self, cluster, &id).await?;
-        tracing::warn!(%id, name, "removed an operator from the cluster");
+        tracing::warn!(%id, name, "removed a person from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })
     }
 
@@ -228,16 +227,16 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
         }
         [] => Err(ApiError {
             kind: ErrorKind::NotFound,
-            message: format!("no operator `{wanted}` in this cluster"),
+            message: format!("no person `{wanted}` in this cluster"),
             hint: Some(did_you_mean(
                 wanted,
                 operators.values().map(|(_, operator)| operator.name.as_str()),
-                "run `muster access ls` to see all operators",
+                "run `muster access ls` to see who has access",
             )),
         }),
         several => {
             let ids: Vec<&str> = several.iter().map(|(id, _)| id.as_str()).collect();
-            Err(ApiError::user(format!("multiple operators are named `{wanted}`"))
+            Err(ApiError::user(format!("several people are named `{wanted}`"))
                 .hint(format!("use the id of one of them: {}", ids.join(", "))))
         }
     }

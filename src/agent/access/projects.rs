@@ -53,8 +53,8 @@ impl Projects for Agent {
         let found = cluster.core.query(move |core| find(core.state(), &name)).await?;
         let mut project = found.ok_or_else(|| ApiError {
             kind: ErrorKind::NotFound,
-            message: format!("no project `{app}` in this cluster"),
-            hint: Some("run `muster access apps` to see all projects".to_owned()),
+            message: format!("no app `{app}` in this cluster"),
+            hint: Some("run `muster access apps` to see all apps".to_owned()),
         })?;
         let sizes = self.measure_volumes(&cluster).await?;
         project.usage.volume_size = Some(sizes.get(app).copied().unwrap_or(0));
@@ -217,12 +217,9 @@ async fn noting_new(
     let note = move |core: &Core| {
         find(core.state(), &app).is_none().then(|| {
             let all = select(core.state(), |_| true);
-            let otherwise = "run `muster access apps` to see all projects";
+            let otherwise = "run `muster access apps` to see all apps";
             let hint = did_you_mean(app.as_str(), all.keys().map(AppName::as_str), otherwise);
-            Advice {
-                message: format!("project `{app}` is new, and has no app yet"),
-                hint: Some(hint),
-            }
+            Advice { message: format!("app `{app}` is not deployed yet"), hint: Some(hint) }
         })
     };
     let note = cluster.core.query(note).await?;
@@ -286,7 +283,7 @@ fn check_app(app: &AppName) -> Result<(), ApiError> {
     if app.is_valid() {
         return Ok(());
     }
-    Err(ApiError::user(format!("invalid project name `{app}`"))
+    Err(ApiError::user(format!("invalid app name `{app}`"))
         .hint("use lowercase letters, digits, `-` and `_`, starting with a letter or digit"))
 }
 
@@ -303,7 +300,7 @@ fn check_role(
         let otherwise = format!("run `muster access show {app}` to see its members");
         return Err(ApiError {
             kind: ErrorKind::NotFound,
-            message: format!("`{name}` has no role in project `{app}`"),
+            message: format!("`{name}` has no role in app `{app}`"),
             hint: Some(did_you_mean(name, members.keys().map(String::as_str), &otherwise)),
         });
     }
@@ -311,7 +308,7 @@ fn check_role(
         return Ok(Vec::new());
     }
     if is_new && members.len() >= MEMBERS_MAX {
-        return Err(ApiError::user(format!("project `{app}` already has {MEMBERS_MAX} members"))
+        return Err(ApiError::user(format!("app `{app}` already has {MEMBERS_MAX} members"))
             .hint("revoke a role with `muster access revoke`"));
     }
     let invite = format!("invite the person with `muster access invite {name} --role member`");
@@ -324,7 +321,7 @@ fn check_role(
         Some(Role::Member) => Ok(Vec::new()),
         Some(role @ (Role::Viewer | Role::Operator)) => Err(ApiError::user(format!(
             "`{name}` has the role `{role}` in the whole cluster; only members have roles in \
-             projects"
+             apps"
         ))
         .hint(format!("run `muster access rm {name}`, then {invite}"))),
         None if has_account(state, name) => Ok(Vec::new()),

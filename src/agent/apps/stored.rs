@@ -216,8 +216,9 @@ pub(crate) fn not_found(state: &State, name: &StoredName) -> ApiError {
     let known = state.stored().filter(|(one, _)| one.kind == name.kind);
     let known = known.map(|(one, _)| one.name.as_str());
     let hint = match name.kind == StoredKind::Variable {
-        true => "run `muster secret ls --variable` to see all, and choose a project with `-p`"
-            .to_owned(),
+        true => {
+            "run `muster secret ls --variable` to see all, and choose an app with `-p`".to_owned()
+        }
         false => {
             let otherwise = format!("run `{} ls` to see all", name.kind.command());
             did_you_mean(&name.name, known, &otherwise)

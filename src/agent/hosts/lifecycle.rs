@@ -152,7 +152,7 @@ impl Agent {
 
 fn busy() -> ApiError {
     ApiError::user(
-        "another `init`, `join`, `leave` or `cluster restore` is in progress on this host",
+        "another `cluster init`, `join`, `leave` or `restore` is in progress on this host",
     )
 }
 

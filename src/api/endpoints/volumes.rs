@@ -352,11 +352,12 @@ async fn check_removal(
             |app: &Option<_>| app.as_ref().is_some_and(|app| me.has(app, ProjectRole::Admin));
         if owners.peek().is_none() || !owners.all(is_admin) {
             let message = format!(
-                "permission denied: `{}` is not an admin of a project with a volume `{name}`",
+                "permission denied: `{}` is not an admin of an app with a volume `{name}`",
                 me.name
             );
-            return Err(forbidden(message)
-                .hint("run `muster volume ls` to see the volumes of your projects"));
+            return Err(
+                forbidden(message).hint("run `muster volume ls` to see the volumes of your apps")
+            );
         }
     }
     Ok(())

@@ -63,8 +63,8 @@ impl FakeBackend {
         let mut state = self.require_cluster()?;
         let found = state.operators.iter().position(|one| one.name == operator);
         let found = found.ok_or_else(|| {
-            ApiError::not_found(format!("no operator `{operator}` in this cluster"))
-                .hint("run `muster access ls` to see all operators")
+            ApiError::not_found(format!("no person `{operator}` in this cluster"))
+                .hint("run `muster access ls` to see who has access")
         })?;
         let gone = state.operators.remove(found);
         Ok(OperatorRemoved { id: gone.id, name: gone.name, stored: 2, alive: 3 })

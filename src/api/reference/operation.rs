@@ -40,12 +40,12 @@ pub(crate) enum Response {
 
 /// The published name of each access, and who has it.
 pub(super) const ACCESS: &[(&str, &str)] = &[
-    ("any", "every role. Members only get what belongs to their projects"),
+    ("any", "every role. Members only get what belongs to their apps"),
     ("read", "the roles `viewer` and `operator`"),
     ("change", "the role `operator`"),
-    ("viewer", "the roles `viewer` and `operator`, and members with any role in the project"),
-    ("deployer", "the role `operator`, and deployers and admins of the project"),
-    ("admin", "the role `operator`, and admins of the project"),
+    ("viewer", "the roles `viewer` and `operator`, and members with any role in the app"),
+    ("deployer", "the role `operator`, and deployers and admins of the app"),
+    ("admin", "the role `operator`, and admins of the app"),
     ("own", "a person with a certificate, about that certificate"),
     ("host", "only the socket"),
     ("link", "anybody with the code of a link. Only at the dashboard's address"),

@@ -14,7 +14,7 @@ use muster_model::{
 };
 
 /// Why vertical scaling does not raise a size.
-const AT_LIMIT_REASON: &str = "the project's limits leave no room to grow";
+const AT_LIMIT_REASON: &str = "the app's limits leave no room to grow";
 
 /// State of the coordinator between decisions.
 #[derive(Debug, Clone, Default)]

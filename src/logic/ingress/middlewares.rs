@@ -31,18 +31,16 @@ pub enum Unresolved {
     )]
     NotStored(String),
     /// No labels define this middleware.
-    #[error(
-        "no running project without members defines the middleware `{0}`; deploy one that does"
-    )]
+    #[error("no running app without members defines the middleware `{0}`; deploy one that does")]
     NotDefined(String),
     /// No service has the name of this login server.
     #[error(
         "the login server `{0}` is not a service that it can use; deploy it, and name it as \
-         `SERVICE.PROJECT`, or end a DNS name with a dot"
+         `SERVICE.APP`, or end a DNS name with a dot"
     )]
     NoServer(String),
     /// Two projects offer this name.
-    #[error("the projects `{1}` and `{2}` both define `{0}`; rename it in one of them")]
+    #[error("the apps `{1}` and `{2}` both define `{0}`; rename it in one of them")]
     Ambiguous(String, AppName, AppName),
     /// A middleware cannot be applied for this reason.
     #[error("the middleware `{0}` cannot be used: {1}")]

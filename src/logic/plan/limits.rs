@@ -90,10 +90,10 @@ impl Planner<'_> {
         // The text has no current amounts, which would cause a new plan whenever they change.
         let until = match quota_usage.quota.excesses(quota_usage.total, after).next()? {
             Excess::Above { resource, limit, needed: _ } => {
-                format!("fits within the project's limit of {}", resource.amount(limit))
+                format!("fits within the app's limit of {}", resource.amount(limit))
             }
             Excess::Unlimited(resource) => {
-                format!("has a {resource} limit, as the project requires")
+                format!("has a {resource} limit, as the app requires")
             }
         };
         Some(Waiting::Dependency { service: first.service.clone(), until, over_limit: true })

@@ -233,7 +233,7 @@ impl fmt::Display for StoredName {
                 write!(f, "{} `{}`", self.kind, self.name)
             }
             StoredKind::Variable => match self.as_variable() {
-                (Some(project), name) => write!(f, "variable `{name}` of project `{project}`"),
+                (Some(project), name) => write!(f, "variable `{name}` of app `{project}`"),
                 (None, name) => write!(f, "variable `{name}`"),
             },
             StoredKind::Address => write!(f, "floating address `{}`", self.name),

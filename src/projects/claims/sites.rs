@@ -78,7 +78,7 @@ impl Claims<'_> {
             let detail = muster_model::sha256_hex(route_share(route).as_bytes());
             all.extend(taken.iter().map(|host| {
                 let what = format!(
-                    "the site `{host}{paths}`{priority}, whose host name another project serves"
+                    "the site `{host}{paths}`{priority}, whose host name another app serves"
                 );
                 Claim { detail: detail.clone(), ..claim(what, HOST_HINT) }
             }));
@@ -95,15 +95,12 @@ impl Claims<'_> {
         let hosts = labels::hosts(all).into_iter().filter(|host| !host.contains('*'));
         let hosts = hosts.filter(|host| self.owners.site(self.app, host) != Owner::Project);
         let hosts = hosts.map(|host| {
-            claim(
-                format!("labels for the host name `{host}`, which another project serves"),
-                HOST_HINT,
-            )
+            claim(format!("labels for the host name `{host}`, which another app serves"), HOST_HINT)
         });
         let names = labels::claimed(self.app, service, all).into_iter();
         let names = names.filter(|name| self.owners.proxy_name(self.app, name) != Owner::Project);
         let hint = format!("use a name that starts with `{}-`", self.app);
-        let names = names.map(|name| claim(format!("{name}, which another project uses"), &hint));
+        let names = names.map(|name| claim(format!("{name}, which another app uses"), &hint));
         let mut found = Vec::from_iter(hosts.chain(names));
         if !found.is_empty() {
             let detail = labels::fingerprint(all);

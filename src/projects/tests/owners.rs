@@ -63,7 +63,7 @@ fn volume_stays_locked_after_its_service_and_its_history_are_gone() {
 fn port_has_one_owner_on_all_addresses() {
     let mut cluster = shared();
     cluster.submit(file("wiki", "ports: ['127.0.0.1:9000:80']", ""));
-    check(&cluster, "ports: ['192.0.2.1:9000:80']", "", "which another project publishes");
+    check(&cluster, "ports: ['192.0.2.1:9000:80']", "", "which another app publishes");
     check(&cluster, "ports: ['192.0.2.1:7400:80/udp']", "", "which muster uses");
     check(&cluster, "ports: ['7443:80']", "", "which muster uses");
     check(&cluster, "ports: ['9000:80/udp']", "", "");
@@ -108,7 +108,7 @@ fn built_images_belong_to_their_project() {
         "sha256:0f",
         "0f",
     ] {
-        check(&cluster, "", &format!("  api: {{image: '{image}'}}"), "built by another project");
+        check(&cluster, "", &format!("  api: {{image: '{image}'}}"), "built by another app");
         assert!(check_pull(&cluster.state, "git:shop", image).is_err(), "{image}");
     }
     check(&cluster, "", "  api: {image: 'shop-app:muster-0123456789ab'}", "");

@@ -51,7 +51,7 @@ pub async fn enrol(token: &Token) -> Result<Enrolled, JoinError> {
     match exchange(&connection, address, request).await? {
         JoinResponse::Granted(granted) => handle_response(token, key, address, *granted),
         JoinResponse::Version(_) => {
-            let reason = "its muster version is too old to support operators".to_owned();
+            let reason = "its muster version is too old to accept invitations".to_owned();
             Err(JoinError::Unable { address, reason })
         }
         other => Err(other.into_error(address)),

@@ -123,8 +123,8 @@ impl JoinError {
                  of uses"
             ),
             Self::OtherPurpose(_) => {
-                "use a token from `muster access token create` with `muster cluster join`, and one from `muster \
-                 operator create` with `muster context add`"
+                "use a token from `muster access token create` with `muster cluster join`, and one from \
+                 `muster access invite` with `muster context add`"
             }
             Self::Unable { .. } => {
                 "try the same token again; for details, see the agent log on that host"

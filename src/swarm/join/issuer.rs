@@ -204,7 +204,7 @@ impl Issuer {
         let identity = self.identity.borrow().clone();
         let grant = identity.grant(public_key, &name, role, self.clock.now());
         let grant = grant.map_err(|error| JoinResponse::Unable(error.to_string()))?;
-        tracing::info!(%id, name, %role, %address, "admitted an operator");
+        tracing::info!(%id, name, %role, %address, "admitted a person");
         Ok(Granted { grant, issuer: identity.host().clone(), welcome: BASE64.encode(&welcome) })
     }
 

@@ -43,7 +43,7 @@ impl Agent {
         let (name, app) = (Sharing::stored_name(app), app.clone());
         let is_obsolete = move |state: &State| Sharing::is_obsolete(state, &app);
         if let Err(error) = self.write_stored(cluster, name, None::<&Sharing>, is_obsolete).await {
-            tracing::warn!(%error, "cannot record that a project has no members");
+            tracing::warn!(%error, "cannot record that an app has no members");
         }
     }
 }

@@ -150,7 +150,7 @@ fn option(resource: ProjectResource) -> &'static str {
 fn refusal(app: &AppName, subject: &str, excess: Excess) -> Refusal {
     let (message, hint) = match excess {
         Excess::Unlimited(resource) => (
-            format!("{subject} has no {resource} limit, but project `{app}` has one"),
+            format!("{subject} has no {resource} limit, but app `{app}` has one"),
             format!(
                 "set `deploy.resources.limits.{}` for it and its init containers",
                 option(resource)
@@ -164,7 +164,7 @@ fn refusal(app: &AppName, subject: &str, excess: Excess) -> Refusal {
             };
             let raise = format!("muster access limit {app} --{}", option(resource));
             (
-                format!("{subject} {problem}, but the project's limit is {limit}"),
+                format!("{subject} {problem}, but the app's limit is {limit}"),
                 format!("{remedy}, or ask an operator to raise the limit with `{raise}`"),
             )
         }

@@ -71,7 +71,7 @@ impl Agent {
     /// Updates the stored sizes. If that fails, the last ones apply.
     pub(super) async fn measure_volumes_or_warn(&self, cluster: &Cluster) {
         if let Err(error) = self.measure_volumes(cluster).await {
-            tracing::warn!(%error, "cannot measure the volumes of projects");
+            tracing::warn!(%error, "cannot measure the volumes of apps");
         }
     }
 }

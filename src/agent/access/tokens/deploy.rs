@@ -42,11 +42,11 @@ pub(super) async fn create(
     // The token would outlive the session.
     if matches!(principal, Principal::Operator(caller) if Session::hash_of(caller).is_some()) {
         return Err(forbidden("a browser session cannot create deploy tokens")
-            .hint("run `muster access token create -p PROJECT` on the command line"));
+            .hint("run `muster access token create -p APP` on the command line"));
     }
     if !app.is_valid() {
         return Err(
-            ApiError::user(format!("invalid project name `{app}`")).hint("use the name of the app")
+            ApiError::user(format!("invalid app name `{app}`")).hint("use the name of the app")
         );
     }
     check_name(&name)?;

@@ -109,7 +109,7 @@ fn fill(
         let hint = format!(
             "an operator creates it with `muster secret create --variable -p {app} {name}`"
         );
-        refusal(format!("project `{app}` has no stored variable `{name}` that it can use"), hint)
+        refusal(format!("app `{app}` has no stored variable `{name}` that it can use"), hint)
     };
     Ok(missing.into_iter().map(refuse).collect())
 }

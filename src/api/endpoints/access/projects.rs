@@ -24,13 +24,13 @@ endpoints! {
             GET "/v1/projects", Any, timeout: CLUSTER_TIMEOUT, handler: projects;
         }
         /// Returns a project, and measures its volumes.
-        fn project(app: &AppName) -> ProjectView, unsupported: "manage projects" {
+        fn project(app: &AppName) -> ProjectView, unsupported: "manage roles and limits" {
             GET "/v1/projects/{app}", LookApp, timeout: CLUSTER_TIMEOUT;
         }
         /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
         fn set_role(
             principal: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>
-        ) -> ProjectChanged, unsupported: "manage projects" {
+        ) -> ProjectChanged, unsupported: "manage roles and limits" {
             /// Gives a person a role in the project.
             POST "/v1/projects/{app}/grant", ManageApp, handler: grant, request: [Json(GrantRole)];
             /// Removes a person's role.
@@ -39,7 +39,7 @@ endpoints! {
         /// Changes limits, and stores them durably on min(2, live) hosts.
         fn set_limits(
             principal: &Principal, app: &AppName, request: SetLimits
-        ) -> ProjectChanged, unsupported: "manage projects" {
+        ) -> ProjectChanged, unsupported: "manage roles and limits" {
             POST "/v1/projects/{app}/limits", Change, timeout: CLUSTER_TIMEOUT;
         }
         /// Sets what the containers of a project may reach, and stores it durably on min(2, live) hosts.

@@ -8,7 +8,7 @@ import { ConfirmDialog, storedOn } from "./plan.js";
 
 export const CLUSTER_ROLES = {
   viewer: "can read everything except secrets",
-  member: "only has the roles that projects grant",
+  member: "only has the roles granted in apps",
   operator: "can change everything, and is root on all hosts",
 };
 const PROJECT_ROLES = {
@@ -34,7 +34,7 @@ export function Members({ me, title, projects, only }) {
   const rows = projects.flatMap(({ app, members }) => Object.entries(members).map(([name, role]) => ({ app, name, role })));
   const columns = {
     Name: ({ name }) => name,
-    Project: !only && (({ app }) => app),
+    App: !only && (({ app }) => app),
     Role: ({ role }) => role,
     Actions: managed.length > 0 && ((row) => managesApp(me, row.app) && html`
       <button aria-label="Revoke the role of ${row.name} in ${row.app}" onClick=${() => setRevoking(row)}>Revoke</button>`),
@@ -47,7 +47,7 @@ export function Members({ me, title, projects, only }) {
   return html`<${Card} title=${title} actions=${managed.length > 0 && html`<button onClick=${() => setGranting(true)}>Grant a role</button>`}>
       ${notes.map(({ message, hint }) => html`<${Notice} tone="warn" role="status" text=${message} hint=${hint} />`)}
       <${Table} label=${title} columns=${columns} rows=${rows} rowKey=${({ app, name }) => `${app} ${name}`}
-        empty=${only ? "No members." : `No project has members.${changesCluster(me) && !projects.length ? " Deploy an app first." : ""}`} />
+        empty=${only ? "No members." : `No app has members.${changesCluster(me) && !projects.length ? " Deploy an app first." : ""}`} />
     <//>
     ${granting && managed.length > 0 && html`<${Grant} projects=${managed} onNotes=${setNotes} onClose=${() => setGranting(false)} />`}
     ${revoking && html`<${ConfirmDialog} title="Revoke a role" confirm="Revoke" danger apply=${revoke} onClose=${() => setRevoking(null)}
@@ -71,7 +71,7 @@ function Grant({ projects, onNotes, onClose }) {
   };
   return html`<${ConfirmDialog} title="Grant a role" confirm="Grant" effects=${effects} apply=${apply} onClose=${onClose}>
     <${NameField} value=${name} onChange=${setName} />
-    <${Select} label="Project" value=${app} options=${projects.map((one) => [one.app, one.app])} onChange=${setApp} />
+    <${Select} label="App" value=${app} options=${projects.map((one) => [one.app, one.app])} onChange=${setApp} />
     <${Select} label="Role" value=${role} options=${roleOptions(PROJECT_ROLES)} onChange=${setRole} />
   <//>`;
 }

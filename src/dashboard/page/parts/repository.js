@@ -14,7 +14,7 @@ export function Repository({ me }) {
   const projects = changesCluster(me) ? null : ownProjects(me).filter((app) => managesApp(me, app));
   const [form, setForm] = useState({ url: "", branch: "", path: "", token: "", app: projects?.[0] ?? "", approve: false, trusted: false });
   const [reviewing, setReviewing] = useState(false);
-  if (projects?.length === 0) return html`<${Empty}>Only the admins of a project can connect it to a repository.<//>`;
+  if (projects?.length === 0) return html`<${Empty}>Only the admins of an app can connect it to a repository.<//>`;
   const bind = (key) => ({ value: form[key], onChange: (value) => setForm({ ...form, [key]: value }) });
   const submit = (event) => {
     event.preventDefault();

@@ -30,6 +30,9 @@ const TABS = {
   project: Project,
 };
 
+// The address of this tab keeps its name, for bookmarks.
+const tabTitle = (name) => (name === "project" ? "Git and access" : sentence(name));
+
 export function App({ me, name: app, tab, query }) {
   const [changing, setChanging] = useState(false);
   const git = usePoll("/v1/git", SLOW_MS / 2).data?.find((source) => source.app === app);
@@ -49,7 +52,7 @@ export function App({ me, name: app, tab, query }) {
     ${mayChange && data && html`<${AppActions} me=${me} app=${app} git=${git} tab=${current} detail=${data} />`}
     ${mayChange && !git && html`<a class="button primary" href=${href("deploy", app)}>Edit</a>`}`;
   return html`<${Page} title=${app} parent="Apps" state=${data && appState(data.summary, data)} actions=${actions}>
-    <${Tabs} label="App" current=${sentence(current)} links=${Object.fromEntries(tabs.map((name) => [sentence(name), href("apps", app, name)]))} />
+    <${Tabs} label="App" current=${tabTitle(current)} links=${Object.fromEntries(tabs.map((name) => [tabTitle(name), href("apps", app, name)]))} />
     ${current === "project"
       // It also works before the first deployment, which may be waiting for approval.
       ? html`<${Project} me=${me} app=${app} />`

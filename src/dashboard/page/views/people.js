@@ -20,7 +20,7 @@ export function People({ me }) {
   const dashboard = useClusterPoll(me, "/v1/dashboard", 2 * NORMAL_MS);
   const oidc = useClusterPoll(me, OIDC, 2 * NORMAL_MS);
   const tokens = useClusterPoll(me, "/v1/tokens/all", SLOW_MS / 2);
-  const members = html`<${Loaded} from=${projects}>${(data) => html`<${Members} me=${me} title="Roles in projects" projects=${data} />`}<//>`;
+  const members = html`<${Loaded} from=${projects}>${(data) => html`<${Members} me=${me} title="Roles in apps" projects=${data} />`}<//>`;
   if (!seesCluster(me)) return html`<${Page} title="People">${members}<//>`;
   // Removing a person needs all that belongs to the name. An older agent has no single sign-on.
   const sources = [operators, dashboard, projects, tokens, ...(oidc.error?.status === 404 ? [] : [oidc])];

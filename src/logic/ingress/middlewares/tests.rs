@@ -76,7 +76,7 @@ fn login_server_must_exist_exactly_once() {
 #[test]
 fn labels_of_several_projects_must_agree() {
     let (mut cluster, sso) = (cluster(), json!({"middlewares": ["sso@docker"]}));
-    check(&cluster, sso.clone(), "no running project");
+    check(&cluster, sso.clone(), "no running app");
     add(&mut cluster, "a", "proxy", json!({"users": ["anna:x"]}));
     add(&mut cluster, "b", "proxy", json!({"users": ["anna:x"]}));
     check(&cluster, sso.clone(), "[sso@docker]");
@@ -91,7 +91,7 @@ fn member_project_cannot_override_or_block_a_name() {
     let role =
         ProjectEntry::Role { app: "anna".into(), name: "anna".into(), role: ProjectRole::Deployer };
     store(&mut cluster, StoredName::new(StoredKind::Project, "role"), json!(role));
-    check(&cluster, sso.clone(), "no running project");
+    check(&cluster, sso.clone(), "no running app");
     check(&cluster, auth("login"), "is not a service");
     add(&mut cluster, "auth", "proxy", auth("login"));
     check(&cluster, sso, "[sso@docker]");

@@ -38,7 +38,7 @@ fn replicas_beyond_a_limit_wait_until_it_is_raised() {
     let plan = cluster.deploy(revision(1, &[("web", sized("a", 3, 500))]));
     assert_eq!(
         waiting(&plan),
-        ["shop/web/3: waiting until `web` fits within the project's limit of 1 CPU"]
+        ["shop/web/3: waiting until `web` fits within the app's limit of 1 CPU"]
     );
     assert!(plan.waiting["shop/web/3"].needs_somebody());
     assert_eq!(used(&cluster.state, &plan).cpu_millis, 1000);
@@ -53,7 +53,7 @@ fn container_without_a_limit_waits_if_the_project_has_one() {
     cluster.submit(revision(1, &[("web", sized("a", 1, 0))]));
     assert_eq!(
         waiting(&cluster.settle()),
-        ["shop/web/1: waiting until `web` has a CPU limit, as the project requires"]
+        ["shop/web/1: waiting until `web` has a CPU limit, as the app requires"]
     );
 }
 
@@ -103,7 +103,7 @@ fn runs_wait_for_quota() {
     cluster.ask(1, &[1, 2].map(|number| RunRequest { number, wish: action.clone(), by: None }));
     assert_eq!(
         waiting(&cluster.settle()),
-        ["shop/web-run/2: waiting until `web-run` fits within the project's limit of 2 replicas"]
+        ["shop/web-run/2: waiting until `web-run` fits within the app's limit of 2 replicas"]
     );
 }
 
@@ -117,7 +117,7 @@ fn volume_quota_blocks_only_new_replicas_with_volumes() {
     cluster.submit(revision(1, &[("db", db), ("web", deployment("a", 1))]));
     assert_eq!(
         waiting(&cluster.settle()),
-        ["shop/db/1: waiting until `db` fits within the project's limit of 1 MiB in volumes"]
+        ["shop/db/1: waiting until `db` fits within the app's limit of 1 MiB in volumes"]
     );
 }
 

@@ -122,9 +122,9 @@ async fn row_34_token_is_valid_only_for_its_purpose() {
     let error = while_serving(&mut a, enrol(&for_host)).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for a host");
     let error = while_serving(&mut a, join(&for_viewer, unnamed_host())).await.unwrap_err();
-    assert_eq!(error.to_string(), "this token is for an operator");
+    assert_eq!(error.to_string(), "this token is for a person");
     assert!(error.hint().unwrap().contains("muster context add"), "{:?}", error.hint());
-    let expected = ["refused: this token is for a host", "refused: this token is for an operator"];
+    let expected = ["refused: this token is for a host", "refused: this token is for a person"];
     assert_eq!(a.redeem_results(), expected);
     // Neither token is used up.
     while_serving(&mut a, join(&for_host, unnamed_host())).await.unwrap();

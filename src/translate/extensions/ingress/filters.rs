@@ -22,7 +22,7 @@ const REDIRECT_HINT: &str =
 pub(super) const PATH_HINT: Expected<'_> = ("a path", "use a path such as `/api`");
 pub(super) const AUTH_HINT: &str = "use something like `http://authelia:9091/api/authz/forward-auth`, \
                                     or `{address: …, headers: [Remote-User]}`; name a service of \
-                                    another project as `SERVICE.PROJECT`";
+                                    another app as `SERVICE.APP`";
 const RATE_HINT: &str = "use something like `100/m`, `5/10s`, or `{rate: 10/s, burst: 50}`";
 /// What `lan` stands for: private, link-local and loopback addresses.
 const LAN: &str =
