@@ -142,18 +142,18 @@ class Lab:
             self.start(host, "agent", self.muster, "agent")
             wait_for(f"the agent of {host} answers", 30, lambda: self.agent_answers(host))  # noqa: B023
         first, *others = MUSTER_HOSTS
-        self.run(first, self.muster, "init").success("muster cluster init")
+        self.run(first, self.muster, "cluster", "init").success("muster cluster init")
         for host in others:
-            token = self.run(first, self.muster, "token", "create").success("muster access token create")
-            self.run(host, self.muster, "join", token).success("muster cluster join")
+            token = self.run(first, self.muster, "access", "token", "create").success("muster access token create")
+            self.run(host, self.muster, "cluster", "join", token).success("muster cluster join")
         wait_for("all hosts are members", 30, lambda: self.n_alive() == len(MUSTER_HOSTS))
 
     def agent_answers(self, host: str) -> bool:
         """Returns whether the agent answers, which says that there is no cluster yet."""
-        return "/run/muster.sock" not in self.run(host, self.muster, "nodes").errors
+        return "/run/muster.sock" not in self.run(host, self.muster, "host", "ls").errors
 
     def n_alive(self) -> int:
-        done = self.run(MUSTER_HOSTS[0], self.muster, "nodes", "--json")
+        done = self.run(MUSTER_HOSTS[0], self.muster, "host", "ls", "--json")
         return done.output.replace(" ", "").count('"liveness":"alive"')
 
     def start_listener(self, host: str) -> None:

@@ -121,7 +121,7 @@ measure_bare() {
 
 # The addresses of a host's containers.
 slice_of() { # HOST
-  lab exec h1 "$MUSTER" nodes --json |
+  lab exec h1 "$MUSTER" host ls --json |
     python3 -c 'import json, sys
 print(next(node["slice"] for node in json.load(sys.stdin) if node["name"] == sys.argv[1]))' "$1"
 }

@@ -180,7 +180,7 @@ YAML
 # `N HOST HOME` for each of the apps: where its replica runs, and who is its Home, asked of a host.
 where_apps_run() { # HOST
   local n
-  lab exec "$1" "$MUSTER" nodes --json >"$WORK/nodes"
+  lab exec "$1" "$MUSTER" host ls --json >"$WORK/nodes"
   for ((n = 1; n <= DEATH_APPS; n++)); do
     lab exec "$1" "$MUSTER" ps --json -p "death$n" >"$WORK/death.ps"
     python3 - "$WORK/nodes" "$WORK/death.ps" "$n" <<'PYTHON'

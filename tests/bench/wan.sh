@@ -8,7 +8,7 @@ routers() { "$LAB_SCRIPTS/routers.sh" "$@"; }
 
 # Prints `direct`, `via HOST` or `none`.
 path_of() { # FROM TO
-  lab exec "$1" "$MUSTER" nodes --json | python3 -c 'import json, sys
+  lab exec "$1" "$MUSTER" host ls --json | python3 -c 'import json, sys
 route = next(node for node in json.load(sys.stdin) if node["name"] == sys.argv[1]).get("route")
 print("none" if not route else "via " + route["via"] if route["via"] else "direct")' "$2"
 }

@@ -12,7 +12,7 @@ from steps import APPS, FULL_DISKS, VARIANTS, Step, parse_step
 VARIANT_WEIGHTS = {"a standby": 4, "a auto": 2, "b standby": 2, "b external": 2}
 # The kinds of steps that become more likely after each kind, because they meet what it has left behind.
 FOLLOWERS = {
-    "power-cut": {"promote", "node-rm", "node-rm-force"},
+    "power-cut": {"promote", "forget", "forget-force"},
     "partition": {"promote", "down-v", "wait"},
     "hang": {"promote", "up", "mv"},
     "fill-docker": {"mv", "backup", "restore", "wait"},
@@ -29,8 +29,8 @@ FOLLOWERS = {
     "backup": {"restore", "mv", "down-v"},
     "restore": {"power-cut", "rollback"},
     "await-standby": {"power-cut", "partition"},
-    "drain": {"node-rm", "rollback"},
-    "node-rm-force": {"up", "prune", "restore"},
+    "drain": {"forget", "rollback"},
+    "forget-force": {"up", "prune", "restore"},
     "repair": {"restart", "rollback", "prune", "up"},
 }
 # Factors for the followers of the last step and of the one before.
@@ -111,8 +111,8 @@ def _volume_options(state: State, volume: str) -> list[tuple[str, float]]:
         options += [(f"{fault} {role}:{volume}", weight * share * scale) for fault, weight in weights.items()]
     if len(state.seen.members) == len(HOSTS):
         options += [(f"drain home:{volume}", 0 if state.seen.drained else 0.8 * scale)]
-        options += [(f"{kind} home:{volume}", 0.6 if is_away else 0.1) for kind in ("node-rm", "node-rm-force")]
-        options += [(f"node-rm {role}:{volume}", 0.4 if state.seen.drained else 0.1) for role in ("former", "standby")]
+        options += [(f"{kind} home:{volume}", 0.6 if is_away else 0.1) for kind in ("forget", "forget-force")]
+        options += [(f"forget {role}:{volume}", 0.4 if state.seen.drained else 0.1) for role in ("former", "standby")]
     return options
 
 

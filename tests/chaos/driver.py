@@ -63,7 +63,7 @@ def compose_file(app: str, variant_name: str, version: int, receiver: str) -> di
 
 
 def command_line(action: Action, timeout_s: int) -> list[str]:
-    """Returns the arguments of `muster`, without the Compose file."""
+    """Returns the arguments of `muster`, without the Compose file, in spellings that releases know too."""
     lines = {
         "up": "up --yes --wait --timeout {t}",
         "up-d": "up --yes --detach",
@@ -85,8 +85,8 @@ def command_line(action: Action, timeout_s: int) -> list[str]:
         "volume-rm": "volume rm {0} --yes --json" + " --host {1}" * (len(action.arguments) > 1),
         "prune": "volume prune --yes --json",
         "drain": "node drain {0} --with-volumes --timeout {t}",
-        "node-rm": "node rm {0}",
-        "node-rm-force": "node rm {0} --force",
+        "forget": "node rm {0}",
+        "forget-force": "node rm {0} --force",
     }
     return lines[action.kind].format(*action.arguments, t=f"{timeout_s}s").split()
 
@@ -103,7 +103,7 @@ class Driver:
 
     def perform(self, state: State, actions: list[Action]) -> list[Result]:
         """Starts a second action when the first one has made a container stop or pause, or has ended."""
-        victims = {action.arguments[0] for action in actions if action.kind in (*FAULTS, "node-rm", "node-rm-force")}
+        victims = {action.arguments[0] for action in actions if action.kind in (*FAULTS, "forget", "forget-force")}
         self.host = min(state.seen.members - set(state.faults) - victims)
         in_fault = bool(state.faults) or any(action.kind in FAULTS for action in actions)
         timeout_s = TIMEOUT_IN_FAULT_S if in_fault else TIMEOUT_S

@@ -82,7 +82,7 @@ def resolve(state: State, action: Action) -> Action | None:
         healthy = state.seen.members - set(state.faults)
         if arguments[0] not in healthy or len(healthy) < 2 or (action.kind in OUTAGES and state.unreachable()):
             return None
-    if action.kind.startswith("node-rm") and not state.seen.members - set(state.faults) - {arguments[0]}:
+    if action.kind.startswith("forget") and not state.seen.members - set(state.faults) - {arguments[0]}:
         return None
     return Action(action.kind, arguments)
 
@@ -185,14 +185,14 @@ def _remove_volumes(before: State, state: State, result: Result) -> None:
             state.forget([write])
 
 
-def _remove_node(before: State, state: State, result: Result) -> None:
+def _forget_host(before: State, state: State, result: Result) -> None:
     """Gives up what only this host has. The data of an app needs `--force`. Copies on other hosts must stay."""
     (host,) = result.action.arguments
     if host in state.seen.members or host not in before.seen.members:
         return
     left = {place: writes for place, writes in before.seen.copies.items() if place[0] in state.seen.members}
     for volume in {write.volume for write in state.readable}:
-        is_accepted = result.action.kind == "node-rm-force" or not before.seen.users(volume)
+        is_accepted = result.action.kind == "forget-force" or not before.seen.users(volume)
         is_elsewhere = any(before.writes(volume) <= writes for (_, name), writes in left.items() if name == volume)
         if is_accepted and (before.homes.get(volume) == host or not is_elsewhere):
             state.release(before.writes(volume))
@@ -253,8 +253,8 @@ EFFECTS = {
     "down-v": _down_with_volumes,
     "volume-rm": _remove_volumes,
     "prune": _remove_volumes,
-    "node-rm": _remove_node,
-    "node-rm-force": _remove_node,
+    "forget": _forget_host,
+    "forget-force": _forget_host,
     "mv": _move,
     "mv-replace": _move,
     "drain": _drain,

@@ -65,7 +65,7 @@ def _undone(before: Observation, result: Result, now: Observation, faulty: set[s
     elif kind == "drain":
         staying = {one.app for one in now.containers if one.host == arguments[0]}
         yield from (f"app `{app}` still runs there" for app in sorted(staying) if not _mentions(result, app))
-    elif kind.startswith("node-rm") and arguments[0] in now.members:
+    elif kind.startswith("forget") and arguments[0] in now.members:
         yield "the host is still a member"
 
 

@@ -56,7 +56,7 @@ SYNTAX = {
     **dict.fromkeys(["mv", "mv-replace"], f"{VOLUME} {HOST}"),
     **dict.fromkeys(["promote", "await-standby"], VOLUME),
     "volume-rm": f"(old:)?{VOLUME}( {HOST})?",
-    **dict.fromkeys(["drain", "node-rm", "node-rm-force", *FAULTS], HOST),
+    **dict.fromkeys(["drain", "forget", "forget-force", *FAULTS], HOST),
     **dict.fromkeys(["prune", "backup", "activate", "join", "repair"], ""),
     "wait": r"\d{1,3}",
 }

@@ -63,9 +63,9 @@ class Model(unittest.TestCase):
 
     def test_forced_removal_of_a_host_keeps_the_standby_copy(self) -> None:
         left = frozenset({"h2", "h3"})
-        self.check([], "node-rm-force h1", members=left)
-        self.check([LOST], "node-rm-force h1", members=left, copies={("h1", "a_data"): BOTH})
-        self.check([LOST], "node-rm h1", members=left)
+        self.check([], "forget-force h1", members=left)
+        self.check([LOST], "forget-force h1", members=left, copies={("h1", "a_data"): BOTH})
+        self.check([LOST], "forget h1", members=left)
 
     def test_alternating_writes_of_two_hosts_are_two_writers(self) -> None:
         for expected, at in (([], 33), ([TWO_WRITERS], 31)):

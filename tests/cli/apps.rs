@@ -23,17 +23,17 @@ services:
 ";
 
 #[test]
-fn nodes_prints_a_table_or_json() {
+fn host_ls_prints_a_table_or_json() {
     let cluster = Cluster::new(SHOP);
     let table = "\
-NAME      STATUS           ADDRESS          REPLICAS   CPU     MEMORY        PLATFORM      DOCKER     MUSTER
-alpha *   alive            192.0.2.1:7400   0          0.5/4   512MiB/8GiB   linux/amd64   20.10.24   [VERSION]
-beta      alive            192.0.2.2:7400   1          0.5/4   512MiB/8GiB   linux/amd64   20.10.24   [VERSION]
-gamma     suspect, drain   192.0.2.3:7400   2          0.5/4   512MiB/8GiB   linux/amd64   20.10.24   [VERSION]
+NAME      STATUS           ADDRESS          REPLICAS   RESERVED CPU   RESERVED MEMORY   PLATFORM      DOCKER     MUSTER
+alpha *   alive            192.0.2.1:7400   0          0.5/4          512MiB/8GiB       linux/amd64   20.10.24   [VERSION]
+beta      alive            192.0.2.2:7400   1          0.5/4          512MiB/8GiB       linux/amd64   20.10.24   [VERSION]
+gamma     suspect, drain   192.0.2.3:7400   2          0.5/4          512MiB/8GiB       linux/amd64   20.10.24   [VERSION]
 ";
-    check(&cluster.run("nodes"), 0, &table.replace("[VERSION]", env!("CARGO_PKG_VERSION")), "");
-    check(&cluster.run("nodes -q"), 0, "alpha\nbeta\ngamma\n", "");
-    let json = cluster.json("nodes --json");
+    check(&cluster.run("host ls"), 0, &table.replace("[VERSION]", env!("CARGO_PKG_VERSION")), "");
+    check(&cluster.run("host ls -q"), 0, "alpha\nbeta\ngamma\n", "");
+    let json = cluster.json("host ls --json");
     assert_eq!(json[2]["liveness"], "suspect");
 }
 
@@ -112,23 +112,23 @@ move     shop/web/1   alpha   its host is gone or drained
 
 ";
     let preview = format!("{plan}host `gamma` would be removed; nothing was changed\n");
-    check(&cluster.run("node rm gamma --dry-run"), 0, "", &preview);
+    check(&cluster.run("host forget gamma --dry-run"), 0, "", &preview);
     assert!(cluster.agent.state().removed.is_empty());
     let alive = "error: host `beta` is alive\n  hint: stop it\n";
-    check(&cluster.run("node rm beta"), 1, "", alive);
-    let json = cluster.json("node rm gamma --json --yes");
+    check(&cluster.run("host forget --yes beta"), 1, "", alive);
+    let json = cluster.json("host forget gamma --json --yes");
     assert_eq!((&json["name"], &json["removed"]), (&"gamma".into(), &true.into()));
-    check(&cluster.run("nodes -q"), 0, "alpha\nbeta\n", "");
+    check(&cluster.run("host ls -q"), 0, "alpha\nbeta\n", "");
     let unknown = "\
 error: no host `gamma` in this cluster
   hint: run `muster host ls` to see all hosts
 ";
-    check(&cluster.run("node rm gamma"), 1, "", unknown);
+    check(&cluster.run("host forget --yes gamma"), 1, "", unknown);
     let removed = format!(
-        "{plan}removed host `beta`; stored on 2 of 2 live hosts\n\
+        "{plan}removed host `beta`\n\
          if someone may have copied its keys, run `muster cluster ca rotate` to invalidate them\n"
     );
-    check(&cluster.run("node rm beta --force"), 0, "", &removed);
+    check(&cluster.run("host forget --yes beta --force"), 0, "", &removed);
 }
 
 #[test]
@@ -138,14 +138,14 @@ fn audit_log_is_shown_and_tampering_is_an_error() {
 N   TIME                   WHO     FROM     WHAT   OLD   NEW    RESULT
 1   2027-01-15T08:00:00Z   local   socket   init   -     fake   done
 ";
-    check(&cluster.run("audit"), 0, table, "the log is unaltered; last hash abc\n");
-    assert_eq!(cluster.json("audit --json")["entries"][0]["what"], "init");
+    check(&cluster.run("access audit"), 0, table, "the log is unaltered; last hash abc\n");
+    assert_eq!(cluster.json("access audit --json")["entries"][0]["what"], "init");
     cluster.agent.state().altered = Some("line 3 of `audit.jsonl` is unreadable".to_owned());
     let broken = "\
 error: the audit log was altered: line 3 of `audit.jsonl` is unreadable
   hint: compare it with a backup of the state folder
 ";
-    check(&cluster.run("audit"), 3, table, broken);
+    check(&cluster.run("access audit"), 3, table, broken);
 }
 
 #[test]
@@ -174,14 +174,13 @@ fn up_prints_plan_progress_and_summary() {
 ACTION   SUBJECT   HOST   REASON
 create   db/1      beta   new
 
-revision 1 ([ID]) is stored on 2 of 3 hosts
 db/1 on beta: waiting
 db/1 on beta: pulling postgres:17
 db/1 on beta: starting
 db/1 on beta: running
 
-SERVICE   READY   ADDRESS      PORTS
-db        1/1     10.223.0.1   -
+SERVICE   READY   PORTS
+db        1/1     -
 
 app `shop` is up after [TIME] s
 ";
@@ -205,7 +204,7 @@ fn plan_notes_are_not_fatal() {
     let notes = "note: `old` is no longer used\nnote: `new` starts empty\n  hint: rename it\n";
     check(&cluster.run("plan db"), 2, table, &format!("app `shop`: 1 to create\n{notes}"));
     let up = cluster.succeeds("up db");
-    assert!(up.stderr.starts_with(&format!("{table}\n{notes}revision 1 ")), "{}", up.stderr);
+    assert!(up.stderr.starts_with(&format!("{table}\n{notes}db/1 ")), "{}", up.stderr);
     let folder = cluster.agent.state().submitted[0].folder.clone();
     assert_eq!(folder.as_deref(), cluster.sandbox.project().to_str(), "whose files are meant");
 }
@@ -235,8 +234,9 @@ error: app `shop` has no service `cache`
 ";
     check(&cluster.run("ps cache"), 1, "", unknown);
     assert_eq!(cluster.json("ps --json")["replicas"].as_array().unwrap().len(), 6);
-    let list = "NAME   STATUS    READY   REVISION\nshop   running   6/6     1 ([ID])\n";
+    let list = "NAME   STATUS    READY   REVISION\nshop   running   6/6     1\n";
     check(&cluster.run("ls"), 0, list, "");
+    assert!(cluster.succeeds("ls --verbose").stdout.ends_with("1 ([ID])\n"));
     check(&cluster.run("ls -q"), 0, "shop\n", "");
     assert_eq!(cluster.json("ls --json")[0]["app"], "shop");
     let none = "\
@@ -309,7 +309,6 @@ fn detach_does_not_wait() {
     let cluster = Cluster::new(SHOP);
     let output = cluster.run("up -d db");
     let end = "\
-revision 1 ([ID]) is stored on 2 of 3 hosts
 the operation continues in the background; check with `muster ps -p shop`
 ";
     assert_eq!(output.code, 0);
@@ -369,7 +368,6 @@ ACTION   SUBJECT   HOST   REASON
 remove   db/1      beta   no longer needed
 
 keeping 1 volume; remove volumes with `muster down -v`
-revision 2 ([ID]) is stored on 2 of 3 hosts
 removed app `shop` after [TIME] s
 ";
     check(&output, 0, "", talk);
@@ -449,29 +447,29 @@ fn init_and_join_form_a_cluster() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().in_cluster = false;
     let expected = "\
-created a cluster with this host: host `alpha` at 192.0.2.1:7400, cluster `fake` of 3 live hosts
+created a cluster with this machine as host `alpha` at 192.0.2.1:7400
 to add a host, run `muster access token create` here and `muster cluster join TOKEN` there
 ";
-    check(&cluster.run("init --label disk=ssd"), 0, "", expected);
+    check(&cluster.run("cluster init --label disk=ssd"), 0, "", expected);
     let again = "error: this host already belongs to cluster `fake`\n";
-    check(&cluster.run("init"), 1, "", again);
+    check(&cluster.run("cluster init"), 1, "", again);
     let token = "\
 valid for one host, for 1h; on that host, run `muster agent install`, then `muster cluster join TOKEN`
 ";
-    check(&cluster.run("token create --ttl 1h"), 0, "good-token\n", token);
-    assert_eq!(cluster.json("token create --json")["ttl_seconds"], 900);
-    let many = cluster.json("token create --json --reusable 3 --ttl 2h");
+    check(&cluster.run("access token create --ttl 1h"), 0, "good-token\n", token);
+    assert_eq!(cluster.json("access token create --json")["ttl_seconds"], 900);
+    let many = cluster.json("access token create --json --reusable 3 --ttl 2h");
     assert_eq!((&many["uses"], &many["ttl_seconds"]), (&3.into(), &7200.into()));
-    assert_eq!(cluster.run("token create --reusable 0").code, 2);
-    assert_eq!(cluster.run("token create --ttl soon").code, 2);
+    assert_eq!(cluster.run("access token create --reusable 0").code, 2);
+    assert_eq!(cluster.run("access token create --ttl soon").code, 2);
     cluster.agent.state().in_cluster = false;
     let refused = "\
 error: the token is unknown or was used
   hint: make another one with `muster access token create`
 ";
-    check(&cluster.run("join bad-token"), 1, "", refused);
-    let joined = "joined: host `alpha` at 192.0.2.1:7400, cluster `fake` of 3 live hosts\n";
-    check(&cluster.run("join good-token"), 0, "", joined);
+    check(&cluster.run("cluster join bad-token"), 1, "", refused);
+    let joined = "joined the cluster as host `alpha` at 192.0.2.1:7400\n";
+    check(&cluster.run("cluster join good-token"), 0, "", joined);
 }
 
 #[test]

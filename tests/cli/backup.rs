@@ -53,7 +53,7 @@ fn path(cluster: &Cluster, file: &str) -> std::path::PathBuf {
 fn backup_file_is_private_and_not_overwritten_by_default() {
     let cluster = shop();
     let ended = cluster.succeeds("cluster backup save.age");
-    let message = "saved cluster `fake`: 1 app, 0 hosts, 0 operators;";
+    let message = "saved cluster `fake`: 1 app, 0 hosts, 0 people;";
     assert!(ended.stderr.starts_with(message), "{}", ended.stderr);
     let save = path(&cluster, "save.age");
     assert_eq!(std::fs::metadata(&save).unwrap().permissions().mode() & 0o777, 0o600);
@@ -243,10 +243,10 @@ fn lose(host: &Host, port: u16) {
 }
 
 #[test]
-fn lost_cluster_is_restored_and_operators_keep_access() {
+fn lost_cluster_is_restored_and_people_keep_access() {
     isolated(|| {
         let lost = host(7400);
-        lost.succeeds("init --name one --label disk=ssd");
+        lost.succeeds("cluster init --name one --label disk=ssd");
         lost.succeeds("up --no-monitor");
         lost.succeeds("configs create shared key");
         let laptop = lost.invite("anna");
@@ -260,7 +260,7 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         copy_backup(&lost, &new);
         let output = new.run("cluster restore save.age --yes --name one");
         output.assert_exit(0, "hosts      one (127.0.0.1:7400)");
-        assert!(output.stderr.contains("operators  anna"), "{}", output.stderr);
+        assert!(output.stderr.contains("people     anna"), "{}", output.stderr);
         assert_eq!(revision(&new).as_ref(), Some(&before));
         assert!(before.1.contains(SECRET));
         assert_eq!(fingerprint(&new), authority);
@@ -275,7 +275,7 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
         assert_eq!(nodes.len(), 2);
         assert!(nodes.iter().all(|node| node.labels["disk"] == "ssd"), "{nodes:?}");
         let old = nodes.iter().find(|node| !node.this).unwrap();
-        new.succeeds(&format!("node rm {} --force", old.id));
+        new.succeeds(&format!("host forget --yes {} --force", old.id));
         wait_until("the database", || n_ready(&new, "db") == 1);
         // It survives a restart and admits new hosts.
         new.stop();
@@ -291,14 +291,14 @@ fn lost_cluster_is_restored_and_operators_keep_access() {
 fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
     isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        old.succeeds("init --name old");
+        old.succeeds("cluster init --name old");
         old.succeeds("up --no-monitor");
         old.succeeds("cluster backup save.age");
         let laptop = old.invite("anna");
         copy_backup(&old, &new);
         let restore = "cluster restore save.age --yes --name new";
         new.refuses(restore, "is still running: host `old` responds at 127.0.0.1:7400");
-        new.refuses("nodes", "does not belong to a cluster");
+        new.refuses("host ls", "does not belong to a cluster");
         lose(&old, 7400);
         new.refuses(&format!("{restore} --without nas"), "the backup has no host `nas`");
         new.succeeds(restore);
@@ -319,7 +319,7 @@ fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
 fn excluded_host_learns_of_its_removal_on_return() {
     isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        old.succeeds("init --name old");
+        old.succeeds("cluster init --name old");
         old.succeeds("up --no-monitor");
         old.succeeds("cluster backup save.age");
         copy_backup(&old, &new);
@@ -328,7 +328,7 @@ fn excluded_host_learns_of_its_removal_on_return() {
         wait_until("a database that begins empty", || n_ready(&new, "db") == 1);
         old.start();
         let expected = "this host was removed from cluster";
-        wait_until(expected, || old.run("nodes").stderr.contains(expected));
+        wait_until(expected, || old.run("host ls").stderr.contains(expected));
         assert_eq!(live_hosts(&new), ["new"]);
     });
 }
@@ -337,7 +337,7 @@ fn excluded_host_learns_of_its_removal_on_return() {
 fn crash_leftovers_do_not_leak_into_the_next_cluster() {
     isolated(|| {
         let host = host(7400);
-        host.succeeds("init --name one");
+        host.succeeds("cluster init --name one");
         host.succeeds("up --no-monitor");
         host.stop();
         // The identity is written last. Without it, the host is not a member.
@@ -345,7 +345,7 @@ fn crash_leftovers_do_not_leak_into_the_next_cluster() {
         std::fs::remove_file(data.join("identity.json")).unwrap();
         host.start();
         host.refuses("ls", "does not belong to a cluster");
-        host.succeeds("init --name one");
+        host.succeeds("cluster init --name one");
         assert_eq!(host.run("ls -q").stdout, "");
         assert!(data.join("state.old").is_dir(), "it may be the only copy");
     });
@@ -355,11 +355,11 @@ fn crash_leftovers_do_not_leak_into_the_next_cluster() {
 fn removed_host_can_rejoin() {
     isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        one.succeeds("init --name one");
+        one.succeeds("cluster init --name one");
         two.join(&one, "--name two");
         wait_until("both", || live_hosts(&one).len() == 2);
-        one.succeeds("node rm two --force");
-        wait_until("that it is told", || two.run("nodes").stderr.contains("was removed"));
+        one.succeeds("host forget --yes two --force");
+        wait_until("that it is told", || two.run("host ls").stderr.contains("was removed"));
         two.join(&one, "--name two");
         wait_until("both again", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
     });
@@ -369,18 +369,18 @@ fn removed_host_can_rejoin() {
 fn host_leaves_its_own_cluster_and_joins_another() {
     isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        one.succeeds("init --name one");
-        two.succeeds("init --name two");
+        one.succeeds("cluster init --name one");
+        two.succeeds("cluster init --name two");
         two.succeeds("up --no-monitor");
-        let token = one.token("token create");
-        let join = format!("join {token} --name two");
+        let token = one.token("access token create");
+        let join = format!("cluster join {token} --name two");
         two.refuses(&join, "to join another cluster, run `muster cluster leave` first");
-        two.refuses("leave", "app `shop` is still running on this host");
-        two.run("leave --force").assert_exit(0, "removed the containers of app `shop`");
+        two.refuses("cluster leave", "app `shop` is still running on this host");
+        two.run("cluster leave --force").assert_exit(0, "removed the containers of app `shop`");
         assert!(two.engine.with(|engine| engine.containers().unwrap()).is_empty());
         two.succeeds(&join);
         wait_until("one cluster", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
         assert_eq!(two.run("ls -q").stdout, "");
-        two.refuses("leave", "run `muster host forget two` on another host");
+        two.refuses("cluster leave", "run `muster host forget two` on another host");
     });
 }

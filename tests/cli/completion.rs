@@ -40,7 +40,7 @@ fn names_in_the_compose_file_are_completed_without_an_agent() {
     check_completions(&sandbox, &["--profile", ""], "tools");
     check_completions(&sandbox, &["rest"], "restart restore");
     check_completions(&sandbox, &["ps", "--serv"], "--services");
-    check_completions(&sandbox, &["node", "drain", "--dry"], "--dry-run");
+    check_completions(&sandbox, &["host", "drain", "--dry"], "--dry-run");
     sandbox.write("other.yaml", "services: {api: {image: x}}");
     check_completions(&sandbox, &["-f", "other.yaml", "exec", ""], "api");
 }
@@ -58,7 +58,7 @@ fn errors_print_nothing() {
 fn names_in_the_cluster_are_completed() {
     let cluster = Cluster::running_quietly(SHOP);
     let sandbox = &cluster.sandbox;
-    check_completions(sandbox, &["node", "drain", ""], "alpha beta gamma");
+    check_completions(sandbox, &["host", "drain", ""], "alpha beta gamma");
     check_completions(sandbox, &["-p", ""], "shop");
     // The app runs services that the file no longer has.
     sandbox.write("compose.yaml", "services: {api: {image: x}}");
@@ -88,7 +88,7 @@ fn man_pages_are_written_to_a_folder() {
     let sandbox = Sandbox::new();
     check(&sandbox.run("completion man man/man1"), 0, "", "");
     let folder = sandbox.project().join("man/man1");
-    let page = std::fs::read_to_string(folder.join("muster-node-drain.1")).unwrap();
+    let page = std::fs::read_to_string(folder.join("muster-host-drain.1")).unwrap();
     assert!(page.contains("drain"), "{page}");
     assert!(folder.join("muster.1").exists());
     assert_eq!(sandbox.run("completion man").code, 2);
@@ -103,7 +103,7 @@ fn closest_name_is_suggested() {
         ("ps wbe", "  hint: did you mean `web`?"),
         ("stop bd", "  hint: did you mean `db`?"),
         ("config --hash wbe", "  hint: did you mean `web`?"),
-        ("node drain btea", "  hint: did you mean `beta`?"),
+        ("host drain btea", "  hint: did you mean `beta`?"),
         ("lgos", "'logs'"),
         ("ps --servics", "  tip: a similar argument exists: '--services'"),
     ] {

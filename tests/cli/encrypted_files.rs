@@ -92,7 +92,7 @@ fn git_app_decrypts_its_files_with_the_stored_key() {
             repository.commit(path, content);
         }
         repository.commit("compose.yaml", &(web("nginx:1.27", KEYS) + OBJECTS));
-        let follow = format!("deploy git {}", repository.path());
+        let follow = format!("git add {}", repository.path());
         host.refuses(&follow, "muster secret create --variable SOPS_AGE_KEY");
         assert_ok(&host.run_with_input("secret create SOPS_AGE_KEY --variable", KEY));
         host.succeeds(&follow);

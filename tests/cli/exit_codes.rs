@@ -101,7 +101,7 @@ fn service_that_serves_and_then_crashes_fails_a_script() {
         host.engine.with(|engine| engine.add_image("crashes", image));
         let file = "services: {web: {image: crashes, expose: [80], restart: 'no'}}\n";
         host.sandbox.write("compose.yaml", file);
-        host.succeeds("init --name one");
+        host.succeeds("cluster init --name one");
         fails("up", &host.run("up"), 1, "exited with code 9");
     });
 }
@@ -248,13 +248,13 @@ fn no_command_succeeds_without_an_agent() {
         "volume mv shop_data beta",
         "volume promote -y shop_data",
         "volume rm -y shop_old",
-        "node drain beta",
-        "node rm beta",
+        "host drain beta",
+        "host forget --yes beta",
         "secret rotate key secret",
-        "deploy sync shop",
-        "join good-token",
-        "leave",
-        "upgrade",
+        "git sync shop",
+        "cluster join good-token",
+        "cluster leave",
+        "cluster upgrade",
     ] {
         fails(message, &cluster.run(message), 1, "no agent is running");
     }
@@ -263,8 +263,8 @@ fn no_command_succeeds_without_an_agent() {
 #[test]
 fn drain_with_volumes_fails_if_data_stays() {
     let cluster = deployed("pinned");
-    cluster.succeeds("node drain beta");
-    let message = "node drain beta --with-volumes";
+    cluster.succeeds("host drain beta");
+    let message = "host drain beta --with-volumes";
     fails(message, &cluster.run(message), 1, "error: `shop/db/1` stays on `beta`");
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn output(host: &Host, args: &str) -> String {
 }
 
 pub(crate) fn status(host: &Host) -> GitView {
-    serde_json::from_str(&output(host, "deploy status shop --json")).unwrap()
+    serde_json::from_str(&output(host, "git status shop --json")).unwrap()
 }
 
 #[test]
@@ -100,9 +100,9 @@ fn app_follows_its_branch_and_shows_drift() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
-        let add = format!("deploy git {} --every 5s", repository.path());
+        let add = format!("git add {} --every 5s", repository.path());
         host.run(&format!("{add} --dry-run")).assert_exit(0, "web/1");
-        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
+        assert_eq!(host.run("git ls -q").stdout + &host.run("ls -q").stdout, "");
         let added = host.run(&add);
         let summary = format!("app `shop` is running commit {} of `main`\n", &first[..7]);
         assert!(added.code == 0 && added.stderr.ends_with(&summary), "{added:?}");
@@ -120,16 +120,16 @@ fn app_follows_its_branch_and_shows_drift() {
         let view = status(&host);
         assert_eq!(view.state, GitState::Drifted);
         assert_eq!(view.drift, ["web: replicas.count 1 -> 2"]);
-        host.succeeds("deploy sync shop");
+        host.succeeds("git sync shop");
         assert_eq!(status(&host).state, GitState::Synced);
         host.succeeds("rollback -p shop -d 1");
         let view = status(&host);
         assert_eq!(view.running_commit, Some(first));
         assert_eq!(view.drift, ["web: environment.VERSION 2 -> 1"]);
 
-        host.refuses("deploy rm shops", "does not follow a Git branch");
-        host.succeeds("deploy rm shop");
-        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
+        host.refuses("git rm shops", "does not follow a Git branch");
+        host.succeeds("git rm shop");
+        assert_eq!(host.run("git ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
         host.refuses(&add, "cannot ask for confirmation");
         let checkouts = fs::read_dir(host.sandbox.project().join("../data/vcs")).unwrap();
         assert_eq!(checkouts.count(), 0);
@@ -141,15 +141,15 @@ fn request_numbers_increase_after_a_source_is_re_added() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("compose.yaml", &version(1));
-        let add = format!("deploy git {}", repository.path());
+        let add = format!("git add {}", repository.path());
         host.succeeds(&add);
         for _ in 0..20 {
-            host.succeeds("deploy sync shop --detach");
+            host.succeeds("git sync shop --detach");
         }
-        host.succeeds("deploy sync shop");
+        host.succeeds("git sync shop");
         let last = status(&host).handled;
 
-        host.succeeds("deploy rm shop");
+        host.succeeds("git rm shop");
         host.succeeds(&add);
 
         assert!(status(&host).handled > last);
@@ -163,9 +163,9 @@ fn sync_waits_for_a_restart_that_followed_the_commit() {
         let slow = Behaviour { stop_delay: Duration::from_secs(2), ..<_>::default() };
         host.engine.with(|engine| engine.add_image("nginx:slow", FakeImage::new(slow)));
         repository.commit("compose.yaml", &web("nginx:slow", ""));
-        host.succeeds(&format!("deploy git {}", repository.path()));
+        host.succeeds(&format!("git add {}", repository.path()));
         host.succeeds("restart -p shop -d");
-        host.succeeds("deploy sync shop");
+        host.succeeds("git sync shop");
         assert_eq!(status(&host).state, GitState::Synced);
     });
 }
@@ -178,14 +178,14 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
         host.engine.with(|engine| engine.add_image("nginx:bad", FakeImage::new(crashes)));
         let chat = Receiver::http();
         host.succeeds(&format!(
-            "notify add chat --after 0 --webhook http://127.0.0.1:{}",
+            "alert add chat --after 0 --webhook http://127.0.0.1:{}",
             chat.port
         ));
         let good = Some(repository.commit("compose.yaml", &version(1)));
-        host.succeeds(&format!("deploy git {} --every 5s", repository.path()));
+        host.succeeds(&format!("git add {} --every 5s", repository.path()));
 
         repository.commit("compose.yaml", &web("nginx:1.27", "prots: [80]"));
-        host.run("deploy sync shop").assert_exit(1, "compose.yaml:5");
+        host.run("git sync shop").assert_exit(1, "compose.yaml:5");
         let view = status(&host);
         assert_eq!(
             (view.state, &view.running_commit, view.sequence),
@@ -194,7 +194,7 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
         wait_until("the alert", || chat.count("is not following its branch") > 0);
 
         repository.commit("compose.yaml", &web("nginx:bad", ""));
-        assert_eq!(host.run("deploy sync shop").code, 1);
+        assert_eq!(host.run("git sync shop").code, 1);
         wait_until("the rollback", || {
             status(&host).error.is_some_and(|error| error.contains("was rolled back"))
         });
@@ -207,7 +207,7 @@ fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
         assert_eq!(GitView { checked: before.checked, ..status(&host) }, before, "no retry");
 
         let fixed = repository.commit("compose.yaml", &version(3));
-        host.succeeds("deploy sync shop");
+        host.succeeds("git sync shop");
         assert_eq!(status(&host).running_commit, Some(fixed));
     });
 }
@@ -217,43 +217,40 @@ fn commit_waits_for_a_deployer_to_approve_it() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
-        let add = format!("deploy git {} --approve", repository.path());
+        let add = format!("git add {} --approve", repository.path());
         host.succeeds(&add);
         assert_eq!(host.run("ls -q").stdout, "");
         let second = repository.commit("compose.yaml", &version(2));
-        host.succeeds("deploy sync shop");
-        let shown = host.run("deploy status shop").stdout;
+        host.succeeds("git sync shop");
+        let shown = host.run("git status shop").stdout;
         assert!(shown.contains(&format!("pending   {} Change", &second[..7])), "{shown}");
         assert!(shown.contains("web/1"), "{shown}");
-        host.refuses(&format!("deploy approve shop {first}"), "is waiting for approval, not");
-        host.refuses("deploy approve shop", "cannot ask for confirmation");
+        host.refuses(&format!("git approve shop {first}"), "is waiting for approval, not");
+        host.refuses("git approve shop", "cannot ask for confirmation");
 
         let laptop = laptop();
         for (name, role) in [("olga", "operator"), ("vic", "viewer"), ("dana", "member")] {
-            let invitation = host.token(&format!("operator create {name} --role {role}"));
+            let invitation = host.token(&format!("access invite {name} --role {role}"));
             laptop.succeeds(&format!("context add {name} {invitation}"));
         }
         let run = |name: &str, message: &str| laptop.run(&format!("--context {name} {message}"));
         assert_refused(&run("olga", &add), 1, "can only be chosen on a host");
-        assert_eq!(
-            run("vic", "deploy ls -q").stdout + &run("dana", "deploy ls -q").stdout,
-            "shop\n"
-        );
+        assert_eq!(run("vic", "git ls -q").stdout + &run("dana", "git ls -q").stdout, "shop\n");
         for name in ["vic", "dana"] {
-            assert_refused(&run(name, "deploy approve shop -y"), 1, "permission denied");
-            assert_refused(&run(name, "deploy sync shop"), 1, "permission denied");
+            assert_refused(&run(name, "git approve shop -y"), 1, "permission denied");
+            assert_refused(&run(name, "git sync shop"), 1, "permission denied");
         }
-        host.succeeds("project grant shop dana deployer");
-        assert_eq!(run("dana", "deploy ls -q").stdout, "shop\n");
+        host.succeeds("access grant shop dana deployer");
+        assert_eq!(run("dana", "git ls -q").stdout, "shop\n");
         assert_refused(&run("dana", &add), 1, "permission denied");
-        assert_refused(&run("dana", "deploy rm shop"), 1, "permission denied");
-        assert_ok(&run("dana", "deploy approve shop -y"));
+        assert_refused(&run("dana", "git rm shop"), 1, "permission denied");
+        assert_ok(&run("dana", "git approve shop -y"));
         let view = status(&host);
         assert_eq!(
             (view.running_commit, view.approved_by.as_deref()),
             (Some(second), Some("dana"))
         );
-        host.refuses("deploy approve shop -y", "no commit of app `shop` is waiting");
+        host.refuses("git approve shop -y", "no commit of app `shop` is waiting");
     });
 }
 
@@ -270,7 +267,7 @@ fn project_gets_repository_files_and_only_its_own_variables() {
         repository.git("branch stable");
         repository.commit("apps/web/prod.yaml", "not a project");
         let options = "--branch stable --path apps/web/prod.yaml -e B=option";
-        host.succeeds(&format!("deploy git {} {options}", repository.path()));
+        host.succeeds(&format!("git add {} {options}", repository.path()));
         let client = muster::api::client::Client::new(host.sandbox.socket());
         let revision = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
         let container = &revision.deployments[&"web".into()].container;
@@ -288,8 +285,8 @@ fn laptop_deploys_beside_an_app_from_git_with_the_same_folder() {
         let (host, repository, laptop) = (Host::initialized(), Repository::new(), laptop());
         let file = web("nginx:1.27", "volumes: ['./data:/data']");
         repository.commit("compose.yaml", &file);
-        host.succeeds(&format!("deploy git {}", repository.path()));
-        laptop.succeeds(&format!("context add lab {}", host.token("operator create anna")));
+        host.succeeds(&format!("git add {}", repository.path()));
+        laptop.succeeds(&format!("context add lab {}", host.token("access invite anna")));
         laptop.write("compose.yaml", &file);
         laptop.write("data/note", "mine");
         laptop.exits("plan --context lab -p wiki", 2);
@@ -302,27 +299,27 @@ fn commit_that_switches_a_folder_to_other_data_needs_approval() {
         let (host, repository) = (Host::initialized(), Repository::new());
         let mounting = |folder| web("nginx:1.27", &format!("volumes: ['{folder}:/data']"));
         let first = repository.commit("compose.yaml", &mounting("./data"));
-        host.succeeds(&format!("deploy git {}", repository.path()));
+        host.succeeds(&format!("git add {}", repository.path()));
         repository.commit("compose.yaml", &mounting("./storage"));
-        host.refuses("deploy sync shop", "in the cluster's `./data`, but would get");
+        host.refuses("git sync shop", "in the cluster's `./data`, but would get");
         assert_eq!(status(&host).running_commit, Some(first));
         let unmounted = repository.commit("compose.yaml", &version(1));
-        host.refuses("deploy sync shop", "but would start without it");
+        host.refuses("git sync shop", "but would start without it");
         host.succeeds("down -p shop");
         let commit = repository.commit("compose.yaml", &mounting("./storage"));
-        let approve = format!("deploy approve shop {}", &commit[..7]);
-        host.refuses("deploy sync shop", &approve);
-        host.refuses("deploy approve shop --yes", &approve);
-        host.refuses(&format!("deploy approve shop {unmounted}"), "is waiting for approval, not");
+        let approve = format!("git approve shop {}", &commit[..7]);
+        host.refuses("git sync shop", &approve);
+        host.refuses("git approve shop --yes", &approve);
+        host.refuses(&format!("git approve shop {unmounted}"), "is waiting for approval, not");
         host.succeeds(&approve);
         assert_eq!(status(&host).running_commit, Some(commit));
         let other = Repository::new();
         other.commit("compose.yaml", &mounting("./storage").replace("web", "wiki"));
-        host.refuses(&format!("deploy git {}", other.path()), "`--yes`");
-        host.succeeds(&format!("deploy git {} --every 2m", repository.path()));
-        host.succeeds("deploy rm shop");
+        host.refuses(&format!("git add {}", other.path()), "`--yes`");
+        host.succeeds(&format!("git add {} --every 2m", repository.path()));
+        host.succeeds("git rm shop");
         host.succeeds("down -v -p shop");
-        host.refuses(&format!("deploy git {}", repository.path()), "`--yes`");
+        host.refuses(&format!("git add {}", repository.path()), "`--yes`");
     });
 }
 
@@ -331,7 +328,7 @@ fn token_grants_repository_access_and_is_never_shown() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
-        let add = format!("deploy git {}", repository.serve("127.0.0.1", "hidden"));
+        let add = format!("git add {}", repository.serve("127.0.0.1", "hidden"));
         let with_stdin = format!("{add} --token-stdin");
         let with_token = |token: &str| host.run_with_input(&with_stdin, &format!("{token}\n"));
         host.refuses(&add, "`--token-stdin`");
@@ -341,7 +338,7 @@ fn token_grants_repository_access_and_is_never_shown() {
         host.succeeds(&format!("{add} --every 2m"));
         let view = status(&host);
         assert_eq!((view.running_commit, view.every_seconds), (Some(commit), 120));
-        let commands = ["deploy ls --json", "deploy status shop", "audit", "secret ls --json"];
+        let commands = ["git ls --json", "git status shop", "access audit", "secret ls --json"];
         let shown = added.stderr + &commands.map(|message| output(&host, message)).concat();
         assert!(!shown.contains("hidden"), "{shown}");
     });
@@ -352,7 +349,7 @@ fn invalid_source_is_rejected() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         let path = repository.path();
-        host.refuses(&format!("deploy git {path}"), "has no default branch");
+        host.refuses(&format!("git add {path}"), "has no default branch");
         repository.0.write("big/content", &"x".repeat(2 << 20));
         repository.0.write("big/compose.yaml", &web("nginx:1.27", "volumes: ['.:/srv:ro']"));
         repository.commit("app/compose.yaml", &version(1));
@@ -370,9 +367,9 @@ fn invalid_source_is_rejected() {
             ("http://me:password@127.0.0.1:1/shop".to_owned(), "contains credentials"),
             ("git@127.0.0.1:shop".to_owned(), "an SSH URL needs a key"),
         ] {
-            host.refuses(&format!("deploy git {options}"), message);
+            host.refuses(&format!("git add {options}"), message);
         }
-        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
+        assert_eq!(host.run("git ls -q").stdout + &host.run("ls -q").stdout, "");
     });
 }
 
@@ -380,16 +377,16 @@ fn invalid_source_is_rejected() {
 fn another_host_takes_over_when_the_polling_host_is_down() {
     isolated(|| {
         let (host, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
-        host.succeeds("init --name one --advertise 127.0.0.1:7400");
+        host.succeeds("cluster init --name one --advertise 127.0.0.1:7400");
         two.join(&host, "--name two --advertise 127.0.0.1:7401");
         repository.commit("compose.yaml", &version(1));
-        host.succeeds(&format!("deploy git {} --approve", repository.path()));
+        host.succeeds(&format!("git add {} --approve", repository.path()));
         let view = status(&two);
         assert!(view.host == "one" && view.checked.is_some(), "{view:?}");
         host.stop();
         let second = Some(repository.commit("compose.yaml", &version(2)));
         wait_until("the takeover", || status(&two).pending_commit == second);
-        two.succeeds("deploy approve shop -y -d");
+        two.succeeds("git approve shop -y -d");
         wait_until("the commit", || status(&two).running_commit == second);
         assert_eq!(status(&two).host, "two");
     });

@@ -11,7 +11,7 @@ use crate::harness::{isolated, wait_until};
 use crate::secret_variables::created;
 
 fn source(host: &Host, app: &str) -> GitView {
-    serde_json::from_str(&output(host, &format!("deploy status {app} --json"))).unwrap()
+    serde_json::from_str(&output(host, &format!("git status {app} --json"))).unwrap()
 }
 
 #[track_caller]
@@ -26,7 +26,7 @@ struct Webhook(String, String);
 
 impl Webhook {
     fn create(host: &Host, repository: &Repository) -> Self {
-        let new = output(host, &format!("deploy webhook create {} --json", repository.path()));
+        let new = output(host, &format!("git webhook create {} --json", repository.path()));
         let new: serde_json::Value = serde_json::from_str(&new).unwrap();
         let path = new["endpoint"].as_str().unwrap().split_once(":7402").unwrap().1;
         let hook = Self(path.to_owned(), new["secret"].as_str().unwrap().to_owned());
@@ -58,7 +58,7 @@ fn only_changed_folders_are_deployed_and_broken_ones_block_nothing() {
         repository.commit("apps/blog/compose.yaml", "include: [../../shared.yaml]\n");
         repository.commit("apps/.devcontainer/compose.yaml", &version(1));
         repository.commit("apps/wiki/compose.yaml", &version(1));
-        let follow = format!("deploy git {} --all --every 1h", repository.path());
+        let follow = format!("git add {} --all --every 1h", repository.path());
         host.refuses(&follow, "no folder at the top of the repository has a Compose file");
         host.run(&format!("{follow} --path apps --dry-run")).assert_exit(0, "app `wiki`: ");
         host.run(&format!("{follow} --path apps"))
@@ -75,7 +75,7 @@ fn only_changed_folders_are_deployed_and_broken_ones_block_nothing() {
             (wiki.latest_commit, wiki.drift),
             (Some(commit), vec!["web: stopped".to_owned()])
         );
-        host.succeeds("deploy sync wiki");
+        host.succeeds("git sync wiki");
 
         host.write("compose.yaml", &version(7));
         host.succeeds("up");
@@ -86,7 +86,7 @@ fn only_changed_folders_are_deployed_and_broken_ones_block_nothing() {
         hook.push();
         await_version(&host, "wiki", "3");
         wait_until("the failure", || source(&host, "blog").state == GitState::Failed);
-        let listed = host.succeeds("deploy ls").stderr;
+        let listed = host.succeeds("git ls").stderr;
         assert!(
             listed.contains("folder `new`")
                 && listed.contains("app `shop` is running, but not from"),
@@ -98,19 +98,16 @@ fn only_changed_folders_are_deployed_and_broken_ones_block_nothing() {
         host.stop();
         host.start();
         await_version(&host, "wiki", "4");
-        host.run("deploy ls").assert_exit(0, "app `blog` keeps running without a folder");
+        host.run("git ls").assert_exit(0, "app `blog` keeps running without a folder");
         await_version(&host, "blog", "2");
         await_version(&host, "shop", "7");
         host.refuses(&format!("{follow} --path apps"), "cannot ask for confirmation");
         host.succeeds(&format!("{follow} --path apps --yes"));
         await_version(&host, "shop", "3");
 
-        host.refuses("deploy rm wiki", "is followed with all folders of its repository");
-        host.succeeds(&format!("deploy rm {}", repository.path()));
-        assert_eq!(
-            host.run("deploy ls -q").stdout + &host.run("ls -q").stdout,
-            "blog\nshop\nwiki\n"
-        );
+        host.refuses("git rm wiki", "is followed with all folders of its repository");
+        host.succeeds(&format!("git rm {}", repository.path()));
+        assert_eq!(host.run("git ls -q").stdout + &host.run("ls -q").stdout, "blog\nshop\nwiki\n");
         wait_until("the closed port", || TcpStream::connect("127.0.0.1:7402").is_err());
     });
 }
@@ -119,13 +116,13 @@ fn only_changed_folders_are_deployed_and_broken_ones_block_nothing() {
 fn folders_wait_for_their_own_approvals_and_another_host_takes_over() {
     isolated(|| {
         let (one, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
-        one.succeeds("init --name one --advertise 127.0.0.1:7400");
+        one.succeeds("cluster init --name one --advertise 127.0.0.1:7400");
         two.join(&one, "--name two --advertise 127.0.0.1:7401");
         repository.commit("blog/compose.yaml", &version(1));
         repository.commit("wiki/compose.yaml", &version(1));
-        let follow = format!("deploy git {} --all --approve --every 5s", repository.path());
+        let follow = format!("git add {} --all --approve --every 5s", repository.path());
         one.run(&follow).assert_exit(0, "muster git approve wiki");
-        one.succeeds("deploy approve blog -y");
+        one.succeeds("git approve blog -y");
         assert_eq!(one.run("ls -q").stdout, "blog\n");
         let commit = repository.commit("wiki/compose.yaml", &version(2));
         one.stop();
@@ -143,15 +140,15 @@ fn webhook_needs_its_secret_and_undoes_no_drift() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("compose.yaml", &version(1));
-        let create = format!("deploy webhook create {}", repository.path());
+        let create = format!("git webhook create {}", repository.path());
         host.refuses(&create, "no app follows this repository");
-        host.succeeds(&format!("deploy git {} --every 1h", repository.path()));
+        host.succeeds(&format!("git add {} --every 1h", repository.path()));
         let hook = Webhook::create(&host, &repository);
         host.refuses(&create, "already has a webhook");
         assert_eq!(hook.send(&hook.1, "content-length: 99999999\r\n\r\n"), Some(413));
         let elsewhere = Webhook("/hooks/0".to_owned(), hook.1.clone());
         assert_eq!(elsewhere.send(&hook.1, "content-length: 0\r\n\r\n"), Some(403));
-        assert!(host.json("deploy webhook ls --json")[0]["received"].is_null());
+        assert!(host.json("git webhook ls --json")[0]["received"].is_null());
 
         repository.commit("compose.yaml", &version(2));
         hook.push();
@@ -163,10 +160,10 @@ fn webhook_needs_its_secret_and_undoes_no_drift() {
             source(&host, "shop").checked > before
         });
         assert_eq!(source(&host, "shop").state, GitState::Drifted);
-        for command in ["deploy webhook ls --json", "audit --json"] {
+        for command in ["git webhook ls --json", "audit --json"] {
             assert!(!output(&host, command).contains(&hook.1));
         }
-        host.succeeds(&format!("deploy webhook rm {}", repository.path()));
+        host.succeeds(&format!("git webhook rm {}", repository.path()));
         wait_until("the closed port", || TcpStream::connect("127.0.0.1:7402").is_err());
     });
 }
@@ -177,19 +174,19 @@ fn renamed_folder_does_not_start_without_its_data() {
         let (host, repository) = (Host::initialized(), Repository::new());
         let file = "services: {db: {image: 'nginx:1.27', volumes: ['./data:/data']}}\n";
         repository.commit("wiki/compose.yaml", file);
-        host.succeeds(&format!("deploy git {} --all --every 5s", repository.path()));
+        host.succeeds(&format!("git add {} --all --every 5s", repository.path()));
         // A second instance is no rename.
         repository.commit("blog/compose.yaml", file);
         wait_until("the second instance", || created(&host, "blog").is_some());
         repository.git("mv wiki docs");
         let commit = repository.commit("README", "");
         wait_until("the refusal", || {
-            host.run("deploy status docs").stdout.contains("starts without its data")
+            host.run("git status docs").stdout.contains("starts without its data")
         });
         host.succeeds("down -p wiki");
-        host.refuses("deploy sync docs", "starts without its data");
+        host.refuses("git sync docs", "starts without its data");
         assert!(created(&host, "docs").is_none());
-        host.succeeds(&format!("deploy approve docs {commit}"));
+        host.succeeds(&format!("git approve docs {commit}"));
         assert!(created(&host, "docs").is_some());
     });
 }

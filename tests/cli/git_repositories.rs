@@ -12,7 +12,7 @@ use crate::harness::{isolated, wait_until};
 fn hints_fit_a_repository() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
-        let add = format!("deploy git {}", repository.path());
+        let add = format!("git add {}", repository.path());
         let pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 9\n";
         repository.commit("logo.png", pointer);
         let bound = "volumes: ['db:/a']\nvolumes: {db: {driver: local, driver_opts: {type: none, o: bind, device: ../a}}}";
@@ -25,8 +25,8 @@ fn hints_fit_a_repository() {
             repository.commit("compose.yaml", &web("nginx:1.27", keys));
             host.refuses(&add, message);
         }
-        host.refuses("deploy git http://127.0.0.1:1/shop", "the hosts can reach its port");
-        let page = format!("deploy git {}/tree/main/app", repository.serve("127.0.0.1", "t"));
+        host.refuses("git add http://127.0.0.1:1/shop", "the hosts can reach its port");
+        let page = format!("git add {}/tree/main/app", repository.serve("127.0.0.1", "t"));
         host.refuses(&page, "instead of that of a page");
     });
 }
@@ -41,7 +41,7 @@ fn submodule_with_an_ssh_url_is_fetched_like_its_repository() {
             .git(&format!("-c protocol.file.allow=always submodule add {} lib", repository.path()));
         repository.git("config -f .gitmodules submodule.lib.url ssh://git@127.0.0.1:2222/shop.git");
         repository.commit("compose.yaml", "include: [lib/app/compose.yaml]\n");
-        assert_ok(&host.run_with_input(&format!("deploy git {url} --token-stdin"), "t0ken\n"));
+        assert_ok(&host.run_with_input(&format!("git add {url} --token-stdin"), "t0ken\n"));
     });
 }
 
@@ -55,7 +55,7 @@ fn branches_and_folders_can_have_unusual_names() {
         repository.git("branch #38-fix");
         repository.commit("my apps/shop/compose.yaml", "not a project");
         repository.git("branch a/refs/heads/#38-fix");
-        let mut add = host.sandbox.command(&format!("deploy git {} -b #38-fix", repository.path()));
+        let mut add = host.sandbox.command(&format!("git add {} -b #38-fix", repository.path()));
         let added = add.args(["--path", "my apps/shop"]).output().unwrap();
         assert!(added.status.success(), "{added:?}");
         assert_eq!(status(&host).running_commit, Some(commit));
@@ -67,11 +67,11 @@ fn failed_poll_is_retried_before_the_interval_ends() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("compose.yaml", &version(1));
-        host.succeeds(&format!("deploy git {} --every 1h", repository.path()));
+        host.succeeds(&format!("git add {} --every 1h", repository.path()));
         let second = Some(repository.commit("compose.yaml", &version(2)));
         let [here, away] = ["", ".away"].map(|end| format!("{}{end}", repository.path()));
         fs::rename(&here, &away).unwrap();
-        host.refuses("deploy sync shop", "cannot read the repository");
+        host.refuses("git sync shop", "cannot read the repository");
         fs::rename(&away, &here).unwrap();
         wait_until("the retry", || status(&host).running_commit == second);
     });
@@ -82,7 +82,7 @@ fn commit_for_another_app_leaves_a_stopped_service_alone() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("shop/compose.yaml", &version(1));
-        host.succeeds(&format!("deploy git {} --path shop --every 5s", repository.path()));
+        host.succeeds(&format!("git add {} --path shop --every 5s", repository.path()));
         host.succeeds("stop -p shop");
         let commit = Some(repository.commit("wiki/compose.yaml", &version(1)));
         wait_until("the poll", || {

@@ -24,8 +24,8 @@ fn routes_are_listed_with_certificates_and_problems() {
     let cluster = Cluster::new(FILE);
     let table = "\
 ADDRESS           APP    SERVICE   CERTIFICATE      EXPIRES
-example.org       shop   web       of the cluster   2027-01-15T08:00:00Z
-old.example.org   shop   web       of the cluster   2027-01-15T08:00:00Z
+example.org       shop   web       of the cluster   renews itself
+old.example.org   shop   web       of the cluster   renews itself
 ";
     let hint = "for certificates that all browsers trust, run `muster ingress set --email \
                 you@example.org`\n";
@@ -80,7 +80,7 @@ fn certificates_are_added_and_removed() {
     cluster.sandbox.write("site.pem", certificate);
     cluster.sandbox.write("site.key", "key");
     let message = "the certificate for `example.org`, `www.example.org`, which expires at \
-                 2100-01-01T00:00:00Z, is stored on 2 of 3 hosts\n";
+                 2100-01-01T00:00:00Z, is stored\n";
     check(&cluster.run("ingress certificate add --cert site.pem --key site.key"), 0, "", message);
     let listed = cluster.run("ingress ls");
     let note = "added certificate: `example.org`, expires at 2100-01-01T00:00:00Z";
@@ -89,7 +89,7 @@ fn certificates_are_added_and_removed() {
     check(&wrong, 1, "", "error: there is no certificate in PEM\n");
     let none = cluster.run("ingress certificate add --cert none --key site.key");
     none.assert_exit(1, "cannot read `none`");
-    let message = "the certificate `example.org` is removed on 2 of 3 hosts\n";
+    let message = "the certificate `example.org` is removed\n";
     check(&cluster.run("ingress certificate rm example.org"), 0, "", message);
     assert_eq!(cluster.run("ingress certificate rm example.org").code, 1);
 }
@@ -163,7 +163,7 @@ fn site_gets_cluster_acme_and_custom_certificates() {
 fn hosts_share_a_ca_and_report_failed_orders() {
     isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        one.succeeds("init --name one");
+        one.succeeds("cluster init --name one");
         two.join(&one, "--name two");
         submit(&one);
         wait_for(&one, "local");
@@ -285,7 +285,7 @@ fn middlewares_are_stored_whole_and_their_values_stay_hidden() {
         let reads = [
             viewer.succeeds("-p shop diff 1 3"),
             host.succeeds("ingress middleware ls --json"),
-            host.succeeds("audit"),
+            host.succeeds("access audit"),
         ];
         assert!(!format!("{reads:?}").contains("s3cret"), "{reads:?}");
         host.succeeds("ingress middleware default --off");

@@ -55,9 +55,15 @@ fn help_of_a_command_ends_with_examples() {
 #[test]
 fn usage_error_exits_with_2() {
     let sandbox = Sandbox::with_file(SHOP);
-    for message in
-        ["", "fly", "up --wings", "scale", "scale web", "token", "config --images --services"]
-    {
+    for message in [
+        "",
+        "fly",
+        "up --wings",
+        "scale",
+        "scale web",
+        "access token",
+        "config --images --services",
+    ] {
         let ended = sandbox.exits(message, 2);
         assert_eq!(ended.stdout, "", "{message}");
         assert!(ended.stderr.contains("--help"), "{message}: {}", ended.stderr);
@@ -91,16 +97,16 @@ fn usage_errors_escape_control_characters_in_arguments() {
 fn missing_agent_gives_one_clear_error() {
     let sandbox = Sandbox::with_file(SHOP);
     let all = [
-        "nodes",
+        "host ls",
         "ls",
         "ps",
         "plan",
         "down",
         "logs -f",
         "scale web=2",
-        "init",
-        "join token",
-        "token create",
+        "cluster init",
+        "cluster join token",
+        "access token create",
         "up --dry-run",
     ];
     for message in all {

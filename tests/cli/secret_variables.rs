@@ -47,9 +47,16 @@ pub(crate) fn invite(host: &Host, name_and_role: &str, file: &str) -> Sandbox {
 /// Runs each command that shows an app, and checks that none prints the text.
 #[track_caller]
 fn assert_hidden(machine: &Sandbox, secret: &str) {
-    for command in
-        ["plan", "history", "diff 1 2", "ps", "logs", "config", "audit", "secret ls --variable"]
-    {
+    for command in [
+        "plan",
+        "history",
+        "diff 1 2",
+        "ps",
+        "logs",
+        "config",
+        "access audit",
+        "secret ls --variable",
+    ] {
         for options in ["", "--json"] {
             let ended = machine.run(&format!("{options} {command}"));
             let text = format!("{ended:?}");
@@ -115,7 +122,7 @@ fn stored_variable_reaches_only_the_container_and_is_rotated() {
 }
 
 #[test]
-fn member_only_gets_variables_of_the_project_and_granted_ones() {
+fn member_only_gets_variables_of_the_app_and_granted_ones() {
     isolated(|| {
         let host = Host::initialized();
         let file =
@@ -126,7 +133,7 @@ fn member_only_gets_variables_of_the_project_and_granted_ones() {
             store(&host, &format!("create {args}"), value);
         }
         let anna = invite(&host, "anna --role member", &file("${OWN}/${SMTP:-no}/${BLOG:-no}"));
-        host.succeeds("project grant shop anna admin");
+        host.succeeds("access grant shop anna admin");
         anna.succeeds("up");
         await_password(&host, "shop", "own/no/no");
         assert_eq!(anna.run("secret ls --variable -q").stdout, "OWN\n");
@@ -179,7 +186,7 @@ fn encrypted_file_is_decrypted_for_the_container_only() {
 }
 
 #[test]
-fn git_app_uses_the_stored_key_unless_it_is_confined_to_another_project() {
+fn git_app_uses_the_stored_key_unless_it_is_confined_to_another_app() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("db.env", ENCRYPTED);
@@ -187,7 +194,7 @@ fn git_app_uses_the_stored_key_unless_it_is_confined_to_another_project() {
             "compose.yaml",
             &web("nginx:1.27", "env_file: db.env\n    environment: {PASSWORD: '${PW:?}'}"),
         );
-        let follow = format!("deploy git {}", repository.path());
+        let follow = format!("git add {}", repository.path());
         store(&host, "create PW -p shop", "stored");
         host.refuses(&follow, "muster secret create --variable SOPS_AGE_KEY");
         store(&host, "create SOPS_AGE_KEY", KEY);

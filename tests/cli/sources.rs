@@ -175,9 +175,9 @@ fn outdated_files_are_never_edited() {
 
         let late = editor.change("compose.yaml", "'1'", "'3'");
         repository.commit("compose.yaml", &version(2));
-        host.succeeds(&format!("deploy git --yes -p shop {}", repository.path()));
+        host.succeeds(&format!("git add --yes -p shop {}", repository.path()));
         assert_refused(&editor.apply(late), "is deployed from");
-        host.succeeds("deploy rm shop");
+        host.succeeds("git rm shop");
         host.refuses("config --source", "no files for revision 2");
     });
 }
@@ -195,7 +195,7 @@ fn encrypted_file_stays_encrypted_and_its_values_survive_an_edit() {
         host.write("pw.txt", crate::encrypted_files::PASSWORD);
         host.write("../.config/sops/age/keys.txt", KEY);
         host.succeeds("up");
-        host.succeeds("project grant shop anna deployer");
+        host.succeeds("access grant shop anna deployer");
         for (person, from, to) in [("anna", "a/", "b/"), ("otto --role operator", "b/", "c/")] {
             let editor = Editor::new(&host, person);
             assert!(!editor.open().to_string().contains("horse"));
@@ -226,7 +226,7 @@ fn members_get_neither_unused_variables_nor_the_rights_of_an_operator() {
         let settings = request_json(&viewer.0, "apps/shop/settings", None);
         assert_eq!(settings[0]["environment"], json!({"PASSWORD": "(secret)"}));
         let laptop = invite(&host, "anna --role member", "");
-        host.succeeds("project grant shop anna deployer");
+        host.succeeds("access grant shop anna deployer");
         laptop.succeeds("config -p shop --source -o back");
         assert_eq!(read(&laptop, "back/.env"), "OWN=own\n");
 

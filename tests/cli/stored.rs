@@ -22,15 +22,22 @@ configs:
 ";
 
 #[test]
+fn number_of_hosts_that_stored_a_change_is_a_detail() {
+    let cluster = Cluster::new(SHOP);
+    let created = cluster.run_with_input("secret create db_password --verbose", "very secret");
+    assert!(created.stderr.contains("the change is stored on 2 of 3 live hosts\n"), "{created:?}");
+}
+
+#[test]
 fn secrets_are_listed_with_the_apps_that_use_them() {
     let cluster = Cluster::new(SHOP);
     let none = "no secrets; create one with `muster secret create NAME`\n";
     assert_eq!(cluster.run("secret ls").stderr, none);
     cluster.sandbox.write("site", "server {}\n");
-    let stored = "secret `db_password` is stored on 2 of 3 hosts\n";
+    let stored = "secret `db_password` is stored\n";
     let create = "secret create db_password --label team=a";
     check(&cluster.run_with_input(create, "very secret"), 0, "", stored);
-    let stored = "config `site` is stored on 2 of 3 hosts\n";
+    let stored = "config `site` is stored\n";
     check(&cluster.run("configs create site site"), 0, "", stored);
     cluster.succeeds("up -q");
     let table = "\
@@ -45,16 +52,16 @@ db_password   12B    shop   2027-01-15T08:00:00Z   2027-01-15T08:00:00Z   team=a
     assert_eq!(json[0]["name"], "db_password");
     assert_eq!(json[0]["apps"][0], "shop");
     assert!(!json.to_string().contains("dmVyeSBzZWNyZXQ"), "{json}");
-    check(&cluster.run("configs rm site"), 0, "", "config `site` is removed on 2 of 3 hosts\n");
+    check(&cluster.run("configs rm site"), 0, "", "config `site` is removed\n");
 }
 
 #[test]
 fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     let mut cluster = Cluster::new("services:\n  web: {image: \"ghcr.io/me/web:1\"}\n");
     let none = "no logins; add one with `muster image registry login REGISTRY`\n";
-    assert_eq!(cluster.run("registry ls").stderr, none);
-    let login = "registry login -u me --password-stdin https://registry.example:5000/v2/";
-    let stored = "the login for `registry.example:5000` is stored on 2 of 3 hosts\n";
+    assert_eq!(cluster.run("image registry ls").stderr, none);
+    let login = "image registry login -u me --password-stdin https://registry.example:5000/v2/";
+    let stored = "the login for `registry.example:5000` is stored\n";
     check(&cluster.run_with_input(login, "pw\n"), 0, "", stored);
     cluster.sandbox.write("docker/config.json", r#"{"auths": {"ghcr.io": {"auth": "bWU6cHc="}}}"#);
     let folder = cluster.sandbox.project().join("docker");
@@ -62,9 +69,9 @@ fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     let shared = "stored your login for `ghcr.io` in the cluster";
     cluster.run("up").assert_exit(0, shared);
     assert!(!cluster.run("up").stderr.contains(shared), "it is there already");
-    check(&cluster.run("registry ls -q"), 0, "ghcr.io\nregistry.example:5000\n", "");
-    let removed = "the login for `ghcr.io` was removed on 2 of 3 hosts\n";
-    check(&cluster.run("registry logout ghcr.io"), 0, "", removed);
+    check(&cluster.run("image registry ls -q"), 0, "ghcr.io\nregistry.example:5000\n", "");
+    let removed = "the login for `ghcr.io` was removed\n";
+    check(&cluster.run("image registry logout ghcr.io"), 0, "", removed);
 }
 
 #[test]
@@ -77,7 +84,7 @@ fn rotation_shows_a_plan_and_updates_each_app() {
     let shown = [
         "app `shop` will be updated:",
         "its spec changed",
-        "the new content of secret `db_password` is stored on 2 of 3 hosts",
+        "the new content of secret `db_password` is stored",
         "app `shop` is up after",
     ];
     let places = shown.map(|message| output.stderr.find(message));
@@ -130,7 +137,7 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         for host in [&one, &two] {
             host.sandbox.write("compose.yaml", SHOP);
         }
-        one.succeeds("init --name one");
+        one.succeeds("cluster init --name one");
         two.join(&one, "--name two");
 
         let missing = "the cluster has no secret `db_password`";
@@ -165,7 +172,7 @@ fn external_secret_reaches_the_app_but_not_viewers() {
 
         let laptop = laptop();
         laptop.write("compose.yaml", SHOP);
-        let invitation = one.token("operator create ben --role viewer");
+        let invitation = one.token("access invite ben --role viewer");
         laptop.succeeds(&format!("context add look {invitation}"));
         check(&laptop.run("--context look secret ls -q"), 0, "db_password\n", "");
         assert_eq!(laptop.run("--context look plan").code, 2);
@@ -178,7 +185,7 @@ fn external_secret_reaches_the_app_but_not_viewers() {
         two.succeeds("down");
         two.succeeds("secret rm db_password");
         wait_until("the removal on the other host", || one.run("secret ls -q").stdout.is_empty());
-        let audit = two.run("audit");
+        let audit = two.run("access audit");
         for action in ["secret rotate db_password", "secret rm db_password"] {
             assert!(audit.stdout.contains(action), "{}", audit.stdout);
         }

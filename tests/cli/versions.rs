@@ -89,13 +89,13 @@ fn version_lists_each_agent() {
 }
 
 #[test]
-fn nodes_shows_commits_and_cli_version_mismatch() {
+fn host_ls_shows_commits_and_cli_version_mismatch() {
     let cluster = mixed();
-    let output = cluster.run("nodes");
+    let output = cluster.run("host ls");
     let last = output.stdout.lines().map(|line| line.rsplit("   ").next().unwrap().trim());
     assert_eq!(Vec::from_iter(last), ["MUSTER", "7.0.0 (aaaa1111)", "7.0.0 (bbbb2222)", "0.1.0"]);
     assert_eq!(output.stderr, format!("this command line is muster {}\n", cli_version()));
-    let json = cluster.json("nodes --json");
+    let json = cluster.json("host ls --json");
     assert_eq!(
         (&json[0]["agent_version"], &json[0]["agent_commit"]),
         (&json!("7.0.0"), &json!("aaaa1111"))

@@ -36,6 +36,15 @@ fn rows(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn list_fails_for_an_unknown_app() {
+    let cluster = running();
+    cluster.succeeds("backup ls shop");
+    let typo = cluster.run("backup ls shpo");
+    typo.assert_exit(1, "there is no app `shpo`");
+    typo.assert_exit(1, "`shop`");
+}
+
+#[test]
 fn one_retention_option_leaves_the_others_alone() {
     let set = cluster().run("backup set /mnt/nas --keep-last 2 --keep-weekly 0");
     assert!(set.stderr.contains("kept: 2 newest, 7 daily, 12 monthly\n"), "{set:?}");
@@ -57,7 +66,7 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
     let other = cluster.run("backup set /mnt/other");
     let why = "error: a new repository needs a password\n  hint: use `--password-file FILE`\n";
     check(&other, 2, "", why);
-    cluster.run("backup rm").assert_exit(0, "the repository is kept");
+    cluster.run("backup off").assert_exit(0, "the repository is kept");
     let why = "error: no backup repository is configured\n";
     check(&cluster.run("backup run"), 1, "", why);
 }
@@ -140,8 +149,7 @@ fn restore_asks_before_replacing_data() {
 #[test]
 fn restore_plan_shows_files_and_earlier_backups() {
     let plan = running().succeeds("restore --dry-run");
-    let table =
-        ["VOLUME HOST BACKUP SNAPSHOT SIZE FILES", "shop_data alpha [TIME] bbbb2222 5MB 120"];
+    let table = ["VOLUME HOST BACKUP ID SIZE FILES", "shop_data alpha [TIME] bbbb2222 5MB 120"];
     assert_eq!(rows(&plan.stdout), table);
     assert!(
         rows(&plan.stderr).contains(&"shop_data [TIME] aaaa1111 5MB 120".to_owned()),

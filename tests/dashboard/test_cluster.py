@@ -50,8 +50,8 @@ class OnCluster(LabTest):
         expect(page.get_by_role("log").get_by_text(f"serving version {version}")).to_have_count(2)
 
     def test_a_deployer_deploys_watches_a_rollout_rolls_back_and_opens_a_shell(self) -> None:
-        muster("project", "grant", "shop", "anna", "deployer")
-        muster("project", "limit", "shop", "--replicas", "3")
+        muster("access", "grant", "shop", "anna", "deployer")
+        muster("access", "limit", "shop", "--replicas", "3")
         page = self.sign_in("anna", "member")
         expect(page.get_by_text("No apps yet")).to_be_visible()
         expect(link(page, "Hosts")).to_have_count(0)
@@ -98,7 +98,7 @@ class OnCluster(LabTest):
         page.keyboard.type("exit 3\n")
         expect(page.get_by_text("The shell exited with code 3.")).to_be_visible()
 
-        link(page, "Project").click()
+        link(page, "Git and access").click()
         expect(card(page, "Limits")).to_contain_text("3 of 3")
         expect(card(page, "Git source")).to_contain_text("does not follow a branch")
         link(page, "Overview").click()
@@ -153,7 +153,7 @@ class OnCluster(LabTest):
 
     def test_an_operator_signs_in_with_a_certificate_and_drains_a_host(self) -> None:
         laptop = ["env", f"HOME={self.folder}", f"XDG_CONFIG_HOME={self.folder}", MUSTER]
-        lab("exec", "outside", *laptop, "context", "add", "lab", muster("operator", "create", "dora"))
+        lab("exec", "outside", *laptop, "context", "add", "lab", muster("access", "invite", "dora"))
         log = self.folder / "dashboard.log"
         log.touch()
         lab("spawn", "outside", "dashboard", str(log), *laptop, "--context", "lab", "dashboard", "--no-open")

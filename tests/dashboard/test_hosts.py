@@ -41,8 +41,8 @@ class Hosts(LabTest):
 
         link(row, "h2").click()
         expect(card(page, "Whole machine")).to_contain_text(f"Disk {DISK}95% of")
-        muster("notify", "add", "disks", "--command", "/bin/cat", "--after", "0", "--disk", "90:0s")
-        self.addCleanup(muster, "notify", "rm", "disks")
+        muster("alert", "add", "disks", "--command", "/bin/cat", "--after", "0", "--disk", "90:0s")
+        self.addCleanup(muster, "alert", "rm", "disks")
         self.assert_accessible_at_both_widths(page, "host-usage")
         expect(page.get_by_role("button", name=re.compile("Drain|Reboot"))).to_have_count(0)
         request = "(await import('/assets/lib/api.js')).post('/v1/reboot', {host: 'h2'})"
@@ -90,4 +90,4 @@ class Hosts(LabTest):
 
         confirm(page, "notes/db", "Reboot")
         self.assertEqual(calls.read_text().split().count("reboot"), 1)
-        self.assertRegex(muster("audit"), "otto.*node reboot h2")
+        self.assertRegex(muster("access", "audit"), "otto.*node reboot h2")

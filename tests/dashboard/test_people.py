@@ -1,6 +1,7 @@
 """People, their roles, sessions and tokens, single sign-on, and the command that adds a host, on a real cluster."""
 
 import json
+import re
 
 from playwright.sync_api import Locator, Page, expect
 
@@ -16,7 +17,7 @@ def row(page: Page, title: str, text: str) -> Locator:
 
 
 def members(app: str) -> dict[str, str]:
-    found: dict[str, str] = json.loads(muster("project", "show", app, "--json"))["members"]
+    found: dict[str, str] = json.loads(muster("access", "show", app, "--json"))["members"]
     return found
 
 
@@ -24,7 +25,7 @@ def grant(page: Page, name: str, app: str, role: str) -> None:
     button(page, "Grant a role").click()
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Name").fill(name)
-    dialog.get_by_label("Project").select_option(app)
+    dialog.get_by_label(re.compile(r"^\s*App")).select_option(app)
     dialog.get_by_label("Role").select_option(role)
     confirm(page, f"{name} becomes {role} in {app}", "Grant")
 
@@ -39,7 +40,7 @@ class People(LabTest):
     def people(self, name: str, role: str) -> Page:
         page = self.sign_in(name, role)
         link(page, "People").click()
-        expect(card(page, "Roles in projects")).to_be_visible()
+        expect(card(page, "Roles in apps")).to_be_visible()
         return page
 
     def laptop(self, *arguments: str) -> str:
@@ -68,19 +69,19 @@ class People(LabTest):
         for command in card(page, "Everybody").locator("pre").inner_text().split(" && "):
             self.laptop(*command.split()[1:])
         grant(page, "anna", "shop", "deployer")
-        self.assertEqual(self.laptop("project", "ls", "--quiet"), "shop")
+        self.assertEqual(self.laptop("access", "apps", "--quiet"), "shop")
 
         expect(row(page, "Everybody", "anna")).to_contain_text("command line")
-        expect(row(page, "Roles in projects", "anna")).to_be_visible()
+        expect(row(page, "Roles in apps", "anna")).to_be_visible()
         button(page, "Remove anna").click()
         confirm(page, "roles in shop are revoked", "Remove")
         expect(row(page, "Everybody", "anna")).to_have_count(0)
         self.assertNotIn("anna", members("shop"))
-        self.assertRaises(AssertionError, self.laptop, "project", "ls")
+        self.assertRaises(AssertionError, self.laptop, "access", "apps")
 
     def test_an_admin_manages_one_project_until_removed(self) -> None:
-        muster("project", "grant", "blog", "adam", "admin")
-        muster("project", "grant", "shop", "adam", "viewer")
+        muster("access", "grant", "blog", "adam", "admin")
+        muster("access", "grant", "shop", "adam", "viewer")
         page = self.people("adam", "member")
         expect(card(page, "Tokens")).to_have_count(0)
         expect(button(page, "Revoke the role of adam in shop")).to_have_count(0)
@@ -99,8 +100,8 @@ class People(LabTest):
         self.assertNotIn("adam", members("blog") | members("shop"))
 
     def test_a_viewer_reads_and_an_operator_revokes_tokens_and_sessions(self) -> None:
-        muster("token", "create", "-p", "shop")
-        muster("token", "create")
+        muster("access", "token", "create", "-p", "shop")
+        muster("access", "token", "create")
         viewer = self.people("vera", "viewer")
         expect(row(viewer, "Tokens", "shop-ci deploys shop")).to_be_visible()
         expect(row(viewer, "Everybody", "vera")).to_contain_text("browser session")
@@ -112,7 +113,7 @@ class People(LabTest):
             row(page, "Tokens", purpose).get_by_role("button").click()
             confirm(page, purpose, "Revoke")
             expect(row(page, "Tokens", purpose)).to_have_count(0)
-        self.assertEqual(muster("token", "ls", "--quiet"), "")
+        self.assertEqual(muster("access", "token", "ls", "--quiet"), "")
         button(page, "Sign out vera").click()
         confirm(page, "all sessions and links of vera", "Sign out")
         expect(viewer.get_by_text("Your session has ended.")).to_be_visible()

@@ -175,11 +175,11 @@ class OnCluster(LabTest):
     """One story on two hosts, which ends with a power cut of h2."""
 
     def test_a_cluster_is_protected_and_the_overview_tells_the_truth_about_a_failover(self) -> None:
-        muster("node", "drain", "h1")
+        muster("host", "drain", "h1")
         self.deploy("notes", NOTES)
         page = self.sign_in("olga", "operator")
         expect(tile(page, "Sites ready")).to_have_text("1 of 1")
-        muster("node", "activate", "h1")
+        muster("host", "activate", "h1")
         expect(card(page, "Protection").locator(".badge")).to_have_text(["not set up"] * 4)
         self.check_widths(page, "unprotected")
         self.set_up_backups(page)
@@ -251,7 +251,7 @@ class OnCluster(LabTest):
         button(page, "Change alerts").click()
         page.get_by_role("combobox", name="Action").select_option("mail")
         confirm(page, "no more messages", "Remove channel")
-        self.assertEqual(muster("notify", "ls", "--quiet"), "alerts")
+        self.assertEqual(muster("alert", "ls", "--quiet"), "alerts")
 
     def set_up_address(self, page: Page) -> None:
         subnet = lab("addr", "h1").rpartition(".")[0]

@@ -61,7 +61,7 @@ class Shared:
             page = self.log_in("anna")
             self.assert_signed_in(page, "anna", "operator")
             self.assertIn("anna", muster("dashboard", "sessions"))
-            self.assertRegex(muster("audit", "--tail", "3"), "anna.*sign")
+            self.assertRegex(muster("access", "audit", "--tail", "3"), "anna.*sign")
             button(page, "Sign out").click()
             expect(page.get_by_role("button", name="Sign in with")).to_be_visible()
             self.check_widths(page, "sign-in")
@@ -88,14 +88,14 @@ class Shared:
             self.assertNotIn("uwe", muster("dashboard", "sessions"))
 
         def test_a_removed_person_is_refused_until_allowed_again(self) -> None:
-            invitation = muster("operator", "create", "benjamin", "--role", "viewer")
+            invitation = muster("access", "invite", "benjamin", "--role", "viewer")
             lab("exec", "outside", "env", f"XDG_CONFIG_HOME={self.folder}", MUSTER, "context", "add", "lab", invitation)
             # Without `--role`, the account gets that of the person.
             allow = ["dashboard", "allow", "benjamin", self.provider.subject("ben")]
             muster(*allow)
             page = self.log_in("ben")
             self.assert_signed_in(page, "benjamin", "viewer")
-            muster("operator", "rm", "benjamin")
+            muster("access", "rm", "benjamin")
             expect(heading(page, "Sign in")).to_be_visible()
             self.assert_refused(self.log_in("ben"), "was revoked")
             muster(*allow, "--role", "viewer")

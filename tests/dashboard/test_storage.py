@@ -61,12 +61,12 @@ class Storage(LabTest):
     @classmethod
     def setUpClass(cls) -> None:
         super().setUpClass()
-        muster("node", "drain", "h1")
+        muster("host", "drain", "h1")
         try:
             cls.deploy("album", ALBUM)
             shell(FILES)
         finally:
-            muster("node", "activate", "h1")
+            muster("host", "activate", "h1")
         for name in ["pages", "nas"]:
             (cls.folder / name).mkdir()
         (cls.folder / "pages/home.md").write_text("Welcome home")
@@ -75,7 +75,7 @@ class Storage(LabTest):
             cls.addClassCleanup(muster, "down", "-p", app, "--volumes")
         (cls.folder / "pass").write_text("a b c")
         muster("backup", "set", str(cls.folder / "nas"), "--password-file", "pass", "--no-schedule", folder=cls.folder)
-        cls.addClassCleanup(muster, "backup", "rm")
+        cls.addClassCleanup(muster, "backup", "off")
         weaken_key = str(REPOSITORY / "tests/cluster/support/restic_key.py")
         lab("exec", "outside", "python3", weaken_key, "nas", "pass", folder=cls.folder)
 
@@ -121,7 +121,7 @@ class Storage(LabTest):
         self.assert_accessible(page, "storage-restore")
         shell("echo second | tee /photos/note /index/note")
         muster("backup", "run", "album")
-        self.confirm_and_close(page, "set aside for 7 days", "Restore")
+        self.confirm_and_close(page, "kept as a local copy for 7 days", "Restore")
 
         page = self.storage(size=PHONE)
         self.await_task(page, "Restore of album_photos")
@@ -284,7 +284,7 @@ class Storage(LabTest):
             button(page, "Download").click()
         self.assertEqual(started.value.suggested_filename, "beach.jpg")
         self.assertEqual(hashlib.sha256(started.value.path().read_bytes()).hexdigest(), checksum)
-        self.assertIn("volume download album_photos:/beach.jpg on h2", muster("audit", "--json"))
+        self.assertIn("volume download album_photos:/beach.jpg on h2", muster("access", "audit", "--json"))
 
         bound = ["-o", "type=none", "-o", "o=bind", "-o", f"device={self.folder}"]
         lab("exec", "h2", "docker", "volume", "create", *bound, "bound")
@@ -315,13 +315,13 @@ class Storage(LabTest):
         for path in ["browse", "download", "restore/files"]:
             self.assertRegex(request(page, f"backups/{path}", app="album", snapshot="abcd"), "^403 .*viewer")
 
-        muster("project", "grant", "album", "mia", "deployer")
-        muster("project", "grant", "wiki", "mia", "viewer")
+        muster("access", "grant", "album", "mia", "deployer")
+        muster("access", "grant", "wiki", "mia", "viewer")
         page = self.storage("mia", "member")
         expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
         link(card(page, "Volumes"), "album_photos").click()
         expect(link(page, "beach.jpg")).to_be_visible()
         check_denied("wiki_keys", "h1", "may not read")
-        muster("project", "grant", "wiki", "mia", "admin")
+        muster("access", "grant", "wiki", "mia", "admin")
         check_denied("wiki_keys", "h1", "may not read")
         check_denied(str(self.folder / "pages"), "h1", "may not read")

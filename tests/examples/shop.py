@@ -54,13 +54,13 @@ def set_provider(cluster: Cluster) -> None:
     (folder / "remote").write_text(f'#!/bin/sh\nshift 2\nexec {cluster.muster} --socket {socket} "$@"\n')
     (folder / "remote").chmod(0o755)
 
-    cluster.command("node", "rm", "--force", SPARE)
-    eventually("the spare machine has left", lambda: cluster.run(SPARE, "muster", "nodes").code != 0)
+    cluster.command("host", "forget", "--yes", "--force", SPARE)
+    eventually("the spare machine has left", lambda: cluster.run(SPARE, "muster", "host", "ls").code != 0)
     cluster.script("lab.sh", "stop", SPARE, "agent").success("stopping the spare machine's agent")
     cluster.start(SPARE, "agent", "muster", "--socket", socket, "agent")
     eventually("the spare machine's agent listens", socket.exists)
     times = ["--pending", "3s", "--empty", "5s", "--pause", "1s"]
-    cluster.command("node", "provider", "set", folder / "provider.sh", "--max", len(MUSTER_HOSTS), *times)
+    cluster.command("host", "provider", "set", folder / "provider.sh", "--max", len(MUSTER_HOSTS), *times)
 
 
 def raise_traffic(cluster: Cluster) -> list[dict[str, float]]:

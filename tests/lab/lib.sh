@@ -42,6 +42,7 @@ running_on() { # HOST
   lab exec "$1" docker ps --quiet 2>/dev/null | wc -l
 }
 
+# This file uses the old spellings of commands, because tests/compat runs released programs with it.
 agent_answers() { # HOST
   lab exec "$1" "$MUSTER" nodes >/dev/null 2>&1 || lab exec "$1" test -S /run/muster.sock
 }

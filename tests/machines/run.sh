@@ -161,7 +161,7 @@ notifications() {
 
 has_data() { prints '2775 one' in_db 'echo $(stat -c %a /data/shared) $(cat /data/shared/log)'; }
 
-has_copy_from() { mentions "standby copy from \`$1\`" muster volume ls; } # HOST
+has_copy_from() { mentions "standby copy from \`$1\`" muster volume ls --json; } # HOST
 
 boot_ids() {
   local n
@@ -305,8 +305,8 @@ try_shutdown() {
 try_reboot() {
   boot_ids >"$WORK/boots"
   step "an update on m2 needs a reboot" on 2 touch /run/reboot-required
-  check "nodes shows it" mentions 'reboot required' muster host ls
-  step "node reboot --all" muster host reboot --all --yes
+  check "host ls shows it" mentions 'reboot required' muster host ls
+  step "host reboot --all" muster host reboot --all --yes
   step "every machine has rebooted" prints 3 grep -cvFf "$WORK/boots" <(boot_ids)
   check_site "after rebooting all" 1 2 3
 }

@@ -143,9 +143,9 @@ check_git() {
   local n
   for n in 1 2; do step "m$n has Git" install_git "$n"; done
   for n in blog docs; do step "the repository has the app $n" commit "$n" one; done
-  step "deploy git --all" muster git add "$APPS" --all --every 1h --ssh-key "$(laptop printenv HOME)/.ssh/id_ed25519"
+  step "git add --all" muster git add "$APPS" --all --every 1h --ssh-key "$(laptop printenv HOME)/.ssh/id_ed25519"
   for n in blog docs; do step "$n runs" has_text "$n" one; done
-  step "deploy webhook create" muster git webhook create "$APPS"
+  step "git webhook create" muster git webhook create "$APPS"
   cp "$WORK/log" "$WORK/hook"
   step "a commit changes blog" commit blog two
   check "m1 listens for the webhook" on 1 'ss -Hltn sport 7402 | grep .'

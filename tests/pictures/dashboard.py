@@ -42,7 +42,7 @@ def protect(folder: Path) -> None:
     muster("backup", "set", "/srv/nas", "--password-file", "password", folder=folder)
     muster("backup", "run")
     muster("volume", "protect", "--every", "5m", "--failover", "auto", "--yes")
-    muster("notify", "add", "pager", "--command", "/bin/true")
+    muster("alert", "add", "pager", "--command", "/bin/true")
     muster("network", "address", "add", f"{lab('addr', 'h1').rpartition('.')[0]}.200")
 
 

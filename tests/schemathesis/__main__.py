@@ -37,8 +37,8 @@ def out_of_reach(name: str) -> list[object]:
     """Returns the part of the cluster's state that a person must not be able to change."""
     person = PEOPLE[name]
     apps = [app for app in (OURS, THEIRS) if not rules.has_in_project(person, "deployer", app)]
-    lists = ["operator", "token", "secret", "notify", "log-sink"] if person.role != "operator" else []
-    return [*map(cluster.revision, apps), *(muster(noun, "ls", "--json") for noun in lists)]
+    lists = ["access", "access token", "secret", "alert", "cluster log-sink"] if person.role != "operator" else []
+    return [*map(cluster.revision, apps), *(muster(*noun.split(), "ls", "--json") for noun in lists)]
 
 
 def run_as(name: str, options: list[str]) -> bool:
@@ -81,9 +81,9 @@ def main() -> int:
     log = Path("agent.log")
     agent = subprocess.Popen(["prlimit", f"--data={MEMORY_MAX}", MUSTER, "agent"], stderr=log.open("w"))
     try:
-        cluster.retry(lambda: muster("init", "--name", "h1", "--advertise", "127.0.0.1:7400"))
+        cluster.retry(lambda: muster("cluster", "init", "--name", "h1", "--advertise", "127.0.0.1:7400"))
         failed = [name for name in arguments.person or PEOPLE if not run_as(name, options)]
-        muster("nodes")
+        muster("host", "ls")
     finally:
         agent.kill()
         panics = [line for line in log.read_text().splitlines() if "panicked" in line]

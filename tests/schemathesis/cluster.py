@@ -88,7 +88,7 @@ def sign_in(name: str) -> str:
     person = PEOPLE[name]
     muster("dashboard", "enable")
     if person.project_role:
-        muster("project", "grant", OURS, name, person.project_role)
+        muster("access", "grant", OURS, name, person.project_role)
     if name in muster("dashboard", "sessions", "--quiet").split():
         muster("dashboard", "revoke", name)
     code = muster("dashboard", "link", name, "--role", person.role).strip().split("#code=")[1]

@@ -146,10 +146,10 @@ class Git(Muster):
         is_followed = (self.folder / ".git").exists()
         self.in_folder(OUTSIDE, "sh", "-c", f"git init -q && {COMMIT}").success("committing")
         if is_followed:
-            return self.muster("deploy", "sync", self.name, *self.timeout())
+            return self.muster("git", "sync", self.name, *self.timeout())
         url = f"git://{self.stage.address(OUTSIDE)}/{self.name}"
-        return self.muster("deploy", "git", url, "--every", "1h", *self.timeout())
+        return self.muster("git", "add", url, "--every", "1h", *self.timeout())
 
     def remove(self) -> None:
-        self.muster("deploy", "rm", self.name)
+        self.muster("git", "rm", self.name)
         super().remove()

@@ -63,7 +63,7 @@ class Stage(Lab):
         self.start_registry()
         self.push_images()
         self.form_cluster()
-        token = self.run(MUSTER_HOSTS[0], self.muster, "operator", "create", "laptop").success("a token")
+        token = self.run(MUSTER_HOSTS[0], self.muster, "access", "invite", "laptop").success("a token")
         for words in (["add", "lab", token], ["use", "lab"]):
             self.run(OUTSIDE, *self.laptop, "context", *words).success("the laptop's context")
         self.start(OUTSIDE, "git", "git", "daemon", "--export-all", f"--base-path={self.repositories}")

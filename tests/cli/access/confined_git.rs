@@ -23,7 +23,7 @@ fn confined_commit_has_member_rights_and_no_host_files() {
         repository.commit("api/Dockerfile", "FROM scratch\n");
         let rest = "volumes: ['./api:/api:ro']\n  api: {build: ./api}";
         let good = repository.commit("compose.yaml", &web("nginx:1.27", rest));
-        let add = format!("deploy git {} --confined", repository.path());
+        let add = format!("git add {} --confined", repository.path());
         host.run(&add).assert_exit(0, "not the LAN or the hosts");
         assert!(status(&host).confined && host.run("history").stdout.contains("git:shop"));
 
@@ -42,23 +42,23 @@ fn confined_commit_has_member_rights_and_no_host_files() {
             ("build: https://example.org/a.git", "or from a URL"),
         ] {
             repository.commit("compose.yaml", &web("nginx:1.27", keys));
-            host.refuses("deploy sync shop", message);
+            host.refuses("git sync shop", message);
         }
         assert_eq!(status(&host).running_commit, Some(good));
 
         repository.commit("compose.yaml", &web("nginx:1.27", "privileged: true"));
-        let unconfined = host.run(&format!("deploy git {}", repository.path()));
+        let unconfined = host.run(&format!("git add {}", repository.path()));
         assert!(
             unconfined.code != 0 && unconfined.stderr.contains("is confined"),
             "{unconfined:?}"
         );
-        host.succeeds(&format!("deploy git {} --yes", repository.path()));
+        host.succeeds(&format!("git add {} --yes", repository.path()));
         assert!(!status(&host).confined);
     });
 }
 
 #[test]
-fn admin_manages_only_confined_sources_of_its_own_project() {
+fn admin_manages_only_confined_sources_of_its_own_app() {
     isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         repository.commit("compose.yaml", &web("nginx:1.27", ""));
@@ -70,34 +70,30 @@ fn admin_manages_only_confined_sources_of_its_own_project() {
             let mut command = machine.command(&format!("{message} --token-stdin"));
             machine.end_of(command.stdin(token).spawn().unwrap())
         };
-        assert_ok(&with_token(&host.sandbox, &format!("-p blog deploy git {url} --approve")));
+        assert_ok(&with_token(&host.sandbox, &format!("-p blog git add {url} --approve")));
 
-        let add = format!("deploy git {url} --confined");
-        ben.refuses(&add, "is not an admin of any project");
-        anna.refuses(&format!("deploy git {url}"), "can add `--confined`");
+        let add = format!("git add {url} --confined");
+        ben.refuses(&add, "is not an admin of any app");
+        anna.refuses(&format!("git add {url}"), "can add `--confined`");
         anna.refuses(&add, "cannot read the repository");
-        assert_refused(
-            &with_token(&anna, &format!("-p blog {add}")),
-            1,
-            "no role in project `blog`",
-        );
-        anna.refuses("deploy rm blog", "no role in project `blog`");
+        assert_refused(&with_token(&anna, &format!("-p blog {add}")), 1, "no role in app `blog`");
+        anna.refuses("git rm blog", "no role in app `blog`");
         for (url, message) in [
             (repository.path(), "can only be chosen on a host"),
             (repository.serve("127.0.0.1", "t0ken"), "which only hosts can reach"),
             (format!("git://{SERVER}/shop"), "this kind of repository URL"),
         ] {
-            anna.refuses(&format!("deploy git {url} --confined"), message);
+            anna.refuses(&format!("git add {url} --confined"), message);
         }
         assert_ok(&with_token(&anna, &add));
-        assert!(anna.run("deploy status shop").stdout.contains("confined"));
-        ben.succeeds("deploy sync shop");
+        assert!(anna.run("git status shop").stdout.contains("confined"));
+        ben.succeeds("git sync shop");
         repository.commit("compose.yaml", &format!("name: blog\n{}", web("nginx:1.27", "")));
-        anna.refuses(&add, "no role in project `blog`");
-        anna.succeeds("deploy rm shop");
+        anna.refuses(&add, "no role in app `blog`");
+        anna.succeeds("git rm shop");
 
-        host.succeeds(&format!("-p shop deploy git {url} --approve"));
-        anna.refuses("deploy rm shop", "it is not confined");
+        host.succeeds(&format!("-p shop git add {url} --approve"));
+        anna.refuses("git rm shop", "it is not confined");
         anna.refuses(&format!("-p shop {add}"), "it is not confined");
     });
 }
@@ -124,7 +120,7 @@ fn confined_tree_that_expands_is_refused_before_the_checkout() {
             let tree = String::from_utf8(shell.output().unwrap().stdout).unwrap();
             let commit = repository.git(&format!("commit-tree -m Change {}", tree.trim()));
             repository.git(&format!("update-ref refs/heads/main {commit}"));
-            let refused = host.run(&format!("deploy git {} --confined", repository.path()));
+            let refused = host.run(&format!("git add {} --confined", repository.path()));
             refused.assert_exit(1, message);
             assert!(refused.stderr.contains("smaller repository"), "{refused:?}");
         }

@@ -47,7 +47,7 @@ impl Host {
     /// Creates the host `one` of a new cluster.
     pub(crate) fn initialized() -> Self {
         let host = Self::new();
-        host.succeeds("init --name one");
+        host.succeeds("cluster init --name one");
         host
     }
 
@@ -113,7 +113,7 @@ impl Host {
 
     /// Returns this host's current CA, and the names of the hosts that have it.
     fn ca_status(&self) -> (u64, Vec<String>) {
-        let ca = self.json("ca --json");
+        let ca = self.json("cluster ca --json");
         let hosts = ca["hosts"].as_array().unwrap().iter().filter(|host| host["has_it"] == true);
         let names = hosts.map(|host| host["name"].as_str().unwrap().to_owned());
         (ca["number"].as_u64().unwrap(), names.collect())
@@ -122,7 +122,7 @@ impl Host {
     /// Joins the cluster of `member` with a new token.
     #[track_caller]
     pub(crate) fn join(&self, member: &Self, options: &str) {
-        self.succeeds(&format!("join {} {options}", member.token("token create")));
+        self.succeeds(&format!("cluster join {} {options}", member.token("access token create")));
     }
 
     /// Returns the invitation or token that a command prints.
@@ -135,14 +135,14 @@ impl Host {
     /// Returns the laptop of a new operator, with the context `lab`. Options may follow the name.
     #[track_caller]
     pub(crate) fn invite(&self, name: &str) -> Sandbox {
-        let (laptop, invitation) = (laptop(), self.token(&format!("operator create {name}")));
+        let (laptop, invitation) = (laptop(), self.token(&format!("access invite {name}")));
         laptop.succeeds(&format!("context add lab {invitation}"));
         laptop
     }
 
     /// Returns the action and result of each audit entry for `actor`.
     fn audit_entries(&self, actor: &str) -> Vec<(String, String)> {
-        let log = self.json("audit --json");
+        let log = self.json("access audit --json");
         let entries = log["entries"].as_array().unwrap().iter();
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
         let matching = entries.filter(|value| text(&value["who"]).split(' ').next() == Some(actor));
@@ -186,20 +186,20 @@ pub(crate) fn assert_refused(output: &Ended, code: i32, message: &str) {
 }
 
 #[test]
-fn operator_is_admitted_works_remotely_and_is_removed() {
+fn person_is_admitted_works_remotely_and_is_removed() {
     isolated(|| {
         let host = Host::initialized();
         let laptop = laptop();
 
         // A token of another kind, and one that was used.
-        let join = host.token("token create");
+        let join = host.token("access token create");
         laptop.refuses(&format!("context add lab {join}"), "this token is for a host");
-        let token = host.token("operator create anna");
-        host.refuses("operator create no/name", "invalid operator name `no/name`");
+        let token = host.token("access invite anna");
+        host.refuses("access invite no/name", "invalid name `no/name`");
         laptop.succeeds(&format!("context add lab {token}"));
         laptop.refuses(&format!("context add two {token}"), "was already used");
         laptop.refuses(&format!("context add lab {token}"), "context `lab` already exists");
-        host.refuses("operator create anna", "there is already an operator `anna`");
+        host.refuses("access invite anna", "there is already a person `anna`");
         check_key_permissions(&laptop);
 
         check_agent_selection(&laptop);
@@ -226,17 +226,17 @@ fn check_agent_selection(laptop: &Sandbox) {
     let output = laptop.run("context ls");
     assert!(output.stdout.contains("lab ") && !output.stdout.contains('*'), "{}", output.stdout);
     assert!(output.stderr.contains(socket), "{}", output.stderr);
-    check(&laptop.run("--context lab nodes -q"), 0, "one\n", "");
+    check(&laptop.run("--context lab host ls -q"), 0, "one\n", "");
     // Each command must release its connection slot on the host, which has fewer slots than this.
     for _ in 0..20 {
         check(&laptop.run("--context lab ls -q"), 0, "", "");
     }
-    laptop.refuses("--context elsewhere nodes", "context `elsewhere`: no context");
+    laptop.refuses("--context elsewhere host ls", "context `elsewhere`: no context");
     laptop.refuses("context use elsewhere", "no context `elsewhere`");
     laptop.succeeds("context use lab");
     let output = laptop.run("context ls");
     assert!(output.stdout.contains("lab *"), "{}", output.stdout);
-    check(&laptop.run("nodes -q"), 0, "one\n", "");
+    check(&laptop.run("host ls -q"), 0, "one\n", "");
     let shown = laptop.run("context show --json").json();
     assert_eq!(shown["role"], "operator");
     assert_eq!(shown["members"].as_array().unwrap().len(), 1);
@@ -265,31 +265,31 @@ fn check_remote_up(laptop: &Sandbox) {
 }
 
 fn check_local_only_commands(laptop: &Sandbox) {
-    laptop.refuses("init", "only available on the host itself");
-    laptop.refuses("join muster-x", "only available on the host itself");
+    laptop.refuses("cluster init", "only available on the host itself");
+    laptop.refuses("cluster join muster-x", "only available on the host itself");
     laptop.write("bound.yaml", "services:\n  web:\n    image: nginx:1.27\n    volumes: [./x:/x]\n");
     laptop.write("x", "");
     let output = laptop.run("-f bound.yaml up");
     let why = "`services.web.volumes` at bound.yaml:4 cannot be run: no host has the file `./x`";
     assert_refused(&output, 1, why);
-    laptop.refuses("operator rm anna", "an operator cannot remove itself");
+    laptop.refuses("access rm anna", "you cannot remove your own access");
 }
 
 fn check_viewer_is_read_only(host: &Host, laptop: &Sandbox) {
     // Invited by an operator, from elsewhere.
-    let token = laptop.run("operator create ben --role viewer").stdout.trim().to_owned();
+    let token = laptop.run("access invite ben --role viewer").stdout.trim().to_owned();
     laptop.succeeds(&format!("context add look {token}"));
-    check(&host.run("operator ls -q"), 0, "anna\nben\n", "");
-    let all = laptop.run("operator ls");
+    check(&host.run("access ls -q"), 0, "anna\nben\n", "");
+    let all = laptop.run("access ls");
     assert!(all.stdout.contains("anna ([ID])"), "who invited: {}", all.stdout);
     check(&laptop.run("--context look ps -q web"), 0, "web/1\nweb/2\nweb/3\n", "");
     assert_eq!(laptop.run("--context look plan").code, 2);
     assert_eq!(laptop.run("--context look plan api").code, 0, "secrets it cannot see");
     let message = "permission denied: `ben` has the role `viewer`, which may not change anything";
-    for command in ["up", "down", "scale web=1", "token create", "operator create eve"] {
+    for command in ["up", "down", "scale web=1", "access token create", "access invite eve"] {
         laptop.refuses(&format!("--context look {command}"), message);
     }
-    laptop.refuses("--context look node drain one", message);
+    laptop.refuses("--context look host drain one", message);
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n", "nothing was changed");
     let by_ben = host.audit_entries("ben");
     assert!(by_ben.len() >= 6, "{by_ben:?}");
@@ -311,21 +311,21 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     let start = Instant::now();
-    host.succeeds("operator rm anna");
+    host.succeeds("access rm anna");
     // Its output ends when it exits.
     assert!(lines.all(|line| line.is_ok()));
     let output = laptop.end_of(follow);
     assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     assert_ne!(output.code, 0, "{}", output.stderr);
-    let out = "context `lab`: this operator was removed from the cluster";
-    for command in ["ps", "up", "operator ls"] {
+    let out = "context `lab`: your access to the cluster was removed";
+    for command in ["ps", "up", "access ls"] {
         laptop.refuses(command, out);
     }
-    check(&host.run("operator ls -q"), 0, "ben\n", "");
-    host.refuses("operator rm anna", "no operator `anna`");
+    check(&host.run("access ls -q"), 0, "ben\n", "");
+    host.refuses("access rm anna", "no person `anna`");
     laptop.succeeds("--context look ls");
     // The name is free again, and the context can be recreated.
-    let token = host.token("operator create anna");
+    let token = host.token("access invite anna");
     laptop.succeeds("context rm lab");
     assert!(laptop.run("context ls").stdout.contains("look"), "the other one stays");
     laptop.succeeds(&format!("context add lab {token}"));
@@ -333,16 +333,16 @@ fn check_operator_removal(host: &Host, laptop: &Sandbox) {
 }
 
 #[test]
-fn ca_rotation_with_an_offline_host_keeps_operator_access() {
+fn ca_rotation_with_an_offline_host_keeps_remote_access() {
     isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        one.succeeds("init --name one");
+        one.succeeds("cluster init --name one");
         two.join(&one, "--name two");
         let laptop = one.invite("anna");
-        let void = one.token("operator create ben");
+        let void = one.token("access invite ben");
         wait_until("both hosts in the list", || one.ca_status() == (1, names(&["one", "two"])));
         two.stop();
-        let ended = one.succeeds("ca rotate");
+        let ended = one.succeeds("cluster ca rotate");
         assert!(ended.stdout.contains("has an older one"), "{}", ended.stdout);
         assert_eq!(one.ca_status(), (2, names(&["one"])));
         assert_eq!(one.audit_entries("local").last().unwrap().0, "ca rotate");
@@ -350,22 +350,22 @@ fn ca_rotation_with_an_offline_host_keeps_operator_access() {
         // An existing operator gets a certificate from the new CA with any command.
         let file = laptop.project().join("../.config/muster/contexts/lab.json");
         let before = std::fs::read_to_string(&file).unwrap();
-        check(&laptop.run("--context lab operator ls -q"), 0, "anna\n", "");
+        check(&laptop.run("--context lab access ls -q"), 0, "anna\n", "");
         let after = std::fs::read_to_string(&file).unwrap();
         let part = |text: &str| {
             let text: serde_json::Value = serde_json::from_str(text).unwrap();
             text["authority_certificate"].clone()
         };
         assert_ne!(part(&before), part(&after));
-        check(&laptop.run("--context lab operator ls -q"), 0, "anna\n", "");
+        check(&laptop.run("--context lab access ls -q"), 0, "anna\n", "");
         // The offline host receives the new CA when it returns.
         two.start();
         wait_until("the CA on the host that was away", || {
             two.ca_status() == (2, names(&["one", "two"])) && one.ca_status() == two.ca_status()
         });
-        assert_eq!(two.run("nodes -q").stdout, "one\ntwo\n");
+        assert_eq!(two.run("host ls -q").stdout, "one\ntwo\n");
         // The rotation is visible to the very next query.
-        let rotated = one.run("ca rotate");
+        let rotated = one.run("cluster ca rotate");
         assert_eq!(rotated.stdout.matches("has it").count(), 2, "{}", rotated.stdout);
         for host in [&one, &two] {
             assert_eq!(host.ca_status(), (3, names(&["one", "two"])));

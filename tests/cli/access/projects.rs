@@ -20,7 +20,7 @@ fn cluster() -> Host {
 pub(crate) fn member(host: &Host, name: &str, role: &str) -> Sandbox {
     let mut laptop = host.invite(&format!("{name} --role member"));
     laptop.set("MUSTER_CONTEXT", "lab");
-    host.succeeds(&format!("project grant shop {name} {role}"));
+    host.succeeds(&format!("access grant shop {name} {role}"));
     laptop
 }
 
@@ -29,21 +29,21 @@ fn web(keys: &str) -> String {
 }
 
 #[test]
-fn deployer_works_in_one_project_and_sees_no_other() {
+fn deployer_works_in_one_app_and_sees_no_other() {
     isolated(|| {
         let host = cluster();
         let anna = member(&host, "anna", "deployer");
         let missing = anna.run("ps");
         assert!(!missing.stderr.contains("blog"), "{}", missing.stderr);
-        host.succeeds("project grant blog2 anna viewer");
+        host.succeeds("access grant blog2 anna viewer");
         for command in ["-p blog2 ps", "-p blog2 logs"] {
             assert!(!anna.run(command).stderr.contains("`blog`"), "{command}");
             assert!(host.run(command).stderr.contains("`blog`"), "{command}");
         }
-        host.succeeds("project revoke blog2 anna");
+        host.succeeds("access revoke blog2 anna");
         anna.succeeds("up --no-monitor");
         check(&anna.run("ls -q"), 0, "shop\n", "");
-        check(&anna.run("project ls -q"), 0, "shop\n", "");
+        check(&anna.run("access apps -q"), 0, "shop\n", "");
         check(&anna.run("ps -q"), 0, "api/1\nweb/1\nweb/2\n", "");
         check(&anna.run("logs web --no-log-prefix"), 0, "served\nserved\n", "");
         for command in ["plan", "exec -T web cat", "scale -d web=3", "rollback -d", "history"] {
@@ -55,13 +55,14 @@ fn deployer_works_in_one_project_and_sees_no_other() {
         }
         assert!(anna.run("events").stdout.contains("app `shop` has revision 1"));
         for command in ["ps", "logs", "exec web cat", "scale web=2", "up web", "plan", "down"] {
-            anna.refuses(&format!("-p blog {command}"), "has no role in project `blog`");
+            anna.refuses(&format!("-p blog {command}"), "has no role in app `blog`");
         }
-        assert!(host.run("audit --json").stdout.contains("has no role in project `blog`"));
-        for command in ["nodes", "secret ls", "token create", "project limit shop --cpus 9"] {
+        assert!(host.run("access audit --json").stdout.contains("has no role in app `blog`"));
+        for command in ["host ls", "secret ls", "access token create", "access limit shop --cpus 9"]
+        {
             anna.refuses(command, "concerns the whole cluster");
         }
-        anna.refuses("project grant shop anna admin", "but needs `admin`");
+        anna.refuses("access grant shop anna admin", "but needs `admin`");
         anna.refuses("down -v", "but needs `admin`");
         check_project_isolation(&host, &anna);
         anna.succeeds("down");
@@ -89,7 +90,7 @@ fn member_sees_the_reduced_protection_of_its_own_database_only() {
         });
         for command in ["volume ls", "volume ls --json"] {
             let list = anna.succeeds(command).stdout;
-            assert!(list.to_lowercase().contains("database") && !list.contains("blog"), "{list}");
+            assert!(list.contains("declined") && !list.contains("blog"), "{list}");
         }
         anna.run("ps").assert_exit(0, "warning: the protection is reduced");
     });
@@ -127,35 +128,35 @@ fn grants_and_revocations_apply_immediately() {
         anna.write("compose.yaml", &(web("volumes: [data:/data]") + "volumes: {data: }\n"));
         anna.succeeds("up --no-monitor");
         check(&ben.run("ps -q"), 0, "web/1\n", "");
-        ben.refuses("scale web=2", "`ben` is not a deployer of any project");
-        anna.refuses("project grant blog anna admin", "no role in project `blog`");
-        anna.refuses("project revoke shop bem", "`bem` has no role");
-        host.refuses("project grant Shop ben admin", "invalid project name `Shop`");
-        let granted = "`ben` has the role `deployer` in project `shop`; stored on 1 of 1 host\n";
-        check(&anna.run("project grant shop ben deployer"), 0, "", granted);
+        ben.refuses("scale web=2", "`ben` is not a deployer of any app");
+        anna.refuses("access grant blog anna admin", "no role in app `blog`");
+        anna.refuses("access revoke shop bem", "`bem` has no role");
+        host.refuses("access grant Shop ben admin", "invalid app name `Shop`");
+        let granted = "`ben` has the role `deployer` in app `shop`\n";
+        check(&anna.run("access grant shop ben deployer"), 0, "", granted);
         ben.succeeds("restart -d");
 
         let mut logs = ben.command("logs -f --no-log-prefix").spawn().unwrap();
         let mut shell = ben.command("exec -T web cat").stdin(Stdio::piped()).spawn().unwrap();
         let (_input, mut line) = (shell.stdin.take(), String::new());
         BufReader::new(logs.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        wait_until("the shell", || host.run("audit").stdout.contains("exec shop"));
-        anna.succeeds("project revoke shop ben");
-        ben.refuses("ps", "has no role in project `shop`");
+        wait_until("the shell", || host.run("access audit").stdout.contains("exec shop"));
+        anna.succeeds("access revoke shop ben");
+        ben.refuses("ps", "has no role in app `shop`");
         for stream in [logs, shell] {
             let output = ben.end_of(stream);
-            assert!(output.stderr.contains("has no role in project `shop`"), "{output:?}");
+            assert!(output.stderr.contains("has no role in app `shop`"), "{output:?}");
         }
 
         anna.succeeds("down");
-        anna.refuses("volume rm blog_data", "is not an admin of a project with");
+        anna.refuses("volume rm blog_data", "is not an admin of an app with");
         anna.succeeds("volume rm --yes shop_data");
         host.stop();
         host.start();
-        assert!(host.run("project show shop").stdout.contains("anna"));
-        assert!(host.run("operator ls").stdout.contains("member"));
-        host.succeeds("operator rm anna");
-        check(&host.run("project ls -q"), 0, "blog\n", "");
+        assert!(host.run("access show shop").stdout.contains("anna"));
+        assert!(host.run("access ls").stdout.contains("member"));
+        host.succeeds("access rm anna");
+        check(&host.run("access apps -q"), 0, "blog\n", "");
     });
 }
 
@@ -164,15 +165,15 @@ fn limits_block_growth_but_stop_nothing() {
     isolated(|| {
         let host = cluster();
         let write = |keys: &str| host.sandbox.write("compose.yaml", &web(keys));
-        assert!(host.run("project limit shop --memory lots").stderr.contains("such as `4G`"));
-        host.succeeds("project limit shop --cpus 1 --memory 1G --ports 0 --sites 1");
+        assert!(host.run("access limit shop --memory lots").stderr.contains("such as `4G`"));
+        host.succeeds("access limit shop --cpus 1 --memory 1G --ports 0 --sites 1");
         write("cpus: 0.5");
-        host.refuses("plan", "service `web` has no memory limit, but project `shop`");
+        host.refuses("plan", "service `web` has no memory limit, but app `shop`");
         write(
             "cpus: 0.5, mem_limit: 512M, scale: 3, ports: ['8080:80'], x-ingress: [a.test, b.test]",
         );
         for message in [
-            "needs 1.5 CPUs, but the project's limit is 1 CPU",
+            "needs 1.5 CPUs, but the app's limit is 1 CPU",
             "needs 1536 MiB of memory",
             "needs 1 published port",
             "needs 2 sites",
@@ -184,7 +185,7 @@ fn limits_block_growth_but_stop_nothing() {
         host.refuses("scale web=5", "needs 1.25 CPUs");
         host.refuses("run --publish 9000:80 web", "needs 1 published port");
 
-        let lowered = host.run("project limit shop --replicas 1 --ports none");
+        let lowered = host.run("access limit shop --replicas 1 --ports none");
         assert!(lowered.stderr.contains("already has 3 replicas"), "{}", lowered.stderr);
         check(&host.run("ps -q"), 0, "web/1\nweb/2\nweb/3\n", "");
         host.succeeds("scale web=2");
@@ -199,10 +200,10 @@ sites             0        1
 egress            -        any
 ";
         let warning = "warning: `shop` exceeds its limit for replicas\n";
-        check(&host.run("project show shop"), 0, table, warning);
+        check(&host.run("access show shop"), 0, table, warning);
         host.succeeds("run -d web");
         let jobs = host.run("job ls web-run").stdout;
-        assert!(jobs.contains("fits within the project's limit of 1 replica"), "{jobs}");
+        assert!(jobs.contains("fits within the app's limit of 1 replica"), "{jobs}");
     });
 }
 
@@ -211,35 +212,35 @@ fn first_deployer_restricts_egress_unless_an_operator_has_chosen() {
     isolated(|| {
         let host = cluster();
         let is_restricted = |app: &str| {
-            let shown = host.succeeds(&format!("project show {app} --json")).stdout;
+            let shown = host.succeeds(&format!("access show {app} --json")).stdout;
             serde_json::from_str::<serde_json::Value>(&shown).unwrap()["egress"] == "internet"
         };
-        host.succeeds("project grant blog anna viewer");
+        host.succeeds("access grant blog anna viewer");
         assert!(!is_restricted("blog"));
-        let granted = host.succeeds("project grant blog anna admin").stderr;
+        let granted = host.succeeds("access grant blog anna admin").stderr;
         assert!(granted.contains("includes those that already run"), "{granted}");
         assert!(granted.contains("`muster access limit blog --egress any`"), "{granted}");
-        host.succeeds("project revoke blog anna");
+        host.succeeds("access revoke blog anna");
         assert!(is_restricted("blog"), "the containers of a former member may still run");
 
-        host.succeeds("project limit shop --egress any");
+        host.succeeds("access limit shop --egress any");
         let anna = member(&host, "anna", "admin");
         assert!(!is_restricted("shop"));
-        anna.refuses("project limit shop --egress any", "concerns the whole cluster");
+        anna.refuses("access limit shop --egress any", "concerns the whole cluster");
 
-        let created = host.succeeds("token create -p wiki").stderr;
+        let created = host.succeeds("access token create -p wiki").stderr;
         assert!(is_restricted("wiki") && created.contains("--egress any"), "{created}");
     });
 }
 
 #[test]
-fn misspelt_project_is_pointed_out() {
+fn misspelt_app_is_pointed_out() {
     isolated(|| {
         let host = cluster();
         for command in ["limit blgo --egress any", "limit blob --ports 1", "grant bloq anna viewer"]
         {
-            host.run(&format!("project {command}")).assert_exit(0, "is new, and has no app yet");
+            host.run(&format!("access {command}")).assert_exit(0, "is not deployed yet");
         }
-        assert!(!host.succeeds("project limit blog --ports 1").stderr.contains("is new"));
+        assert!(!host.succeeds("access limit blog --ports 1").stderr.contains("is new"));
     });
 }

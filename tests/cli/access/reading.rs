@@ -27,7 +27,7 @@ fn deploy_granted(host: &Host) -> String {
     }
     host.write("compose.yaml", &web("nginx:1.27", GRANTED));
     host.succeeds("up");
-    host.succeeds("project grant shop anna deployer");
+    host.succeeds("access grant shop anna deployer");
     host.succeeds("dashboard enable");
     sign_in(&link(host, "anna"))
 }
@@ -153,10 +153,10 @@ fn drift_shows_a_viewer_no_values() {
     isolated(|| {
         let (host, repository) = (Host::initialized(), Repository::new());
         repository.commit("compose.yaml", &web("nginx:1.27", "environment: {KEY: private1}"));
-        host.succeeds(&format!("deploy git {} -p shop", repository.path()));
+        host.succeeds(&format!("git add {} -p shop", repository.path()));
         host.write("compose.yaml", &web("nginx:1.27", "environment: {KEY: private2}"));
         host.succeeds("up");
-        let status = |machine: &Sandbox| machine.succeeds("deploy status shop --json").stdout;
+        let status = |machine: &Sandbox| machine.succeeds("git status shop --json").stdout;
         assert!(status(&host).contains("web: environment.KEY private1 -> private2"));
         let seen = status(&invite(&host, "ben --role viewer", ""));
         assert!(
@@ -176,7 +176,7 @@ fn member_gets_no_shell_variable_of_a_line_that_is_left_out() {
         let shell = [("SHELL_TOKEN", "private"), ("DIRECT", "two"), ("INDIRECT", "one")];
         assert!(host.command("up").envs(shell).output().unwrap().status.success());
         let anna = invite(&host, "anna --role member", "");
-        host.succeeds("project grant shop anna deployer");
+        host.succeeds("access grant shop anna deployer");
         let source = "config -p shop --source --json";
         assert_eq!(host.json(source)["source"]["variables"]["SHELL_TOKEN"], "private");
         let view = anna.json(source);
@@ -213,6 +213,6 @@ fn browser_session_cannot_create_a_deploy_token() {
         let request = json!({"app": "shop", "name": "ci", "ttl_seconds": 3600});
         let response = request_json(&session, "tokens/deploy", Some(request));
         assert_eq!(response["message"], "a browser session cannot create deploy tokens");
-        assert_eq!(host.succeeds("token ls -q").stdout, "");
+        assert_eq!(host.succeeds("access token ls -q").stdout, "");
     });
 }

@@ -73,7 +73,7 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
         host.sandbox.write("key", "private");
         host.succeeds("secret create key key");
         let (ben, eve) = (invite(&host, "ben", "viewer"), invite(&host, "eve", "member"));
-        host.succeeds("project grant shop eve viewer");
+        host.succeeds("access grant shop eve viewer");
         crate::harness::wait_until("the update", || {
             host.runtime.block_on(client.app(&"shop".into())).unwrap().settled
         });
@@ -95,8 +95,9 @@ fn viewer_learns_nothing_that_depends_on_a_secret() {
                 "volume ls",
                 "autoscale",
             ];
-            for command in
-                commands.into_iter().chain((viewer.project() == ben.project()).then_some("audit"))
+            for command in commands
+                .into_iter()
+                .chain((viewer.project() == ben.project()).then_some("access audit"))
             {
                 let (code, text) = output(viewer, "whatever", &format!("{command} --json"));
                 let has_id = revisions.iter().any(|revision| text.contains(revision.id().short()));
@@ -131,7 +132,7 @@ fn operator_decides_whether_viewers_see_variables() {
         host.succeeds("dashboard enable");
         let session = sign_in(&link(&host, "ben"));
         let check = |is_shown: bool| {
-            assert_eq!(ben.json("operator viewers --json")["show_variables"], is_shown);
+            assert_eq!(ben.json("access viewers --json")["show_variables"], is_shown);
             for path in ["revision", "revisions/2", "history", "diff/1/2", "settings"] {
                 let text = request_json(&session, &format!("apps/shop/{path}"), None).to_string();
                 assert!(text.contains("KEY") && text.contains("plain2") == is_shown, "{text}");
@@ -139,9 +140,9 @@ fn operator_decides_whether_viewers_see_variables() {
             assert_eq!(output(&ben, "plain2", "plan") != output(&ben, "plain1", "plan"), is_shown);
         };
         check(false);
-        ben.refuses("operator viewers --variables show", "permission denied");
+        ben.refuses("access viewers --variables show", "permission denied");
         for (choice, is_shown) in [("show", true), ("hide", false)] {
-            host.succeeds(&format!("operator viewers --variables {choice}"));
+            host.succeeds(&format!("access viewers --variables {choice}"));
             check(is_shown);
         }
     });

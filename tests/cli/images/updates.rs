@@ -116,7 +116,7 @@ shop/web   127.0.0.1:5000/web:1.0.0   1.0.1 (patch), 1.1.0 (minor), 2.0.0 (major
 
         let chat = Receiver::http();
         host.succeeds(&format!(
-            "notify add chat --no-test --webhook http://127.0.0.1:{}/",
+            "alert add chat --no-test --webhook http://127.0.0.1:{}/",
             chat.port
         ));
         host.succeeds("image policy --report weekly");
@@ -125,7 +125,7 @@ shop/web   127.0.0.1:5000/web:1.0.0   1.0.1 (patch), 1.1.0 (minor), 2.0.0 (major
         // A new channel gets its report in a later round, in which the first one would get another.
         let phone = Receiver::http();
         host.succeeds(&format!(
-            "notify add phone --no-test --webhook http://127.0.0.1:{}/",
+            "alert add phone --no-test --webhook http://127.0.0.1:{}/",
             phone.port
         ));
         wait_until("its report", || !phone.messages().is_empty());

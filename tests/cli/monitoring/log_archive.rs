@@ -56,11 +56,14 @@ fn every_line_reaches_each_sink_once_despite_outages() {
         deploy(&host, 1);
         let (loki, syslog) = (Receiver::http(), Receiver::syslog());
         let file = host.sandbox.project().join("all.jsonl");
-        let to_file = format!("log-sink add disk file://{}", file.display());
+        let to_file = format!("cluster log-sink add disk file://{}", file.display());
         host.succeeds(&to_file);
-        host.succeeds(&format!("log-sink add loki loki+http://127.0.0.1:{}", loki.port));
-        host.succeeds(&format!("log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port));
-        host.succeeds(&format!("log-sink add other file://{}2 --app other", file.display()));
+        host.succeeds(&format!("cluster log-sink add loki loki+http://127.0.0.1:{}", loki.port));
+        host.succeeds(&format!("cluster log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port));
+        host.succeeds(&format!(
+            "cluster log-sink add other file://{}2 --app other",
+            file.display()
+        ));
         let in_file = || fs::read_to_string(&file).unwrap();
         let counts =
             |line: &str| [loki.count(line), syslog.count(line), in_file().matches(line).count()];
@@ -73,7 +76,7 @@ fn every_line_reaches_each_sink_once_despite_outages() {
         loki.refuse(Some(503));
         write(&host, "line 2");
         wait_until("the warning", || {
-            host.run("log-sink ls").stderr.contains("`one` cannot send to `loki`")
+            host.run("cluster log-sink ls").stderr.contains("`one` cannot send to `loki`")
         });
         deploy(&host, 2);
         wait_until("the second line", || counts("line 2") == [0, 1, 1]);
@@ -87,8 +90,8 @@ fn every_line_reaches_each_sink_once_despite_outages() {
 
         let laptop = host.invite("anna");
         laptop.refuses(&format!("--context lab {to_file}"), "can only be chosen on a host");
-        laptop.succeeds("--context lab log-sink rm disk");
-        check(&host.run("log-sink ls -q"), 0, "loki\nnas\nother\n", "");
+        laptop.succeeds("--context lab cluster log-sink rm disk");
+        check(&host.run("cluster log-sink ls -q"), 0, "loki\nnas\nother\n", "");
     });
 }
 
@@ -97,11 +100,14 @@ fn sink_is_only_added_if_a_test_line_arrives() {
     isolated(|| {
         let host = Host::initialized();
         for url in ["syslog+tcp://127.0.0.1:1", "syslog+udp://127.0.0.1:1", "file:///nowhere/all"] {
-            host.refuses(&format!("log-sink add one {url}"), "cannot send a test line");
+            host.refuses(&format!("cluster log-sink add one {url}"), "cannot send a test line");
         }
-        assert_eq!(host.run("log-sink ls -q").stdout, "");
+        assert_eq!(host.run("cluster log-sink ls -q").stdout, "");
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
-        host.succeeds(&format!("log-sink add one syslog+udp://{}", server.local_addr().unwrap()));
+        host.succeeds(&format!(
+            "cluster log-sink add one syslog+udp://{}",
+            server.local_addr().unwrap()
+        ));
         server.set_nonblocking(true).unwrap();
         let mut message = [0; 512];
         let length = server.recv(&mut message).unwrap();

@@ -45,7 +45,7 @@ fn follow_continues_when_hosts_restart_or_join() {
     isolated(|| {
         let (host, two) = (Host::new(), Host::at(7401));
         host.sandbox.write("compose.yaml", EVERYWHERE);
-        host.succeeds("init --name one");
+        host.succeeds("cluster init --name one");
         two.join(&host, "--name two");
         host.succeeds("up --no-monitor");
 

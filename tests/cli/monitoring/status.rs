@@ -78,18 +78,20 @@ alpha       -                        0.3/0.4/0.9 ms, 1434 B   dead
 beta        0.3/0.4/0.9 ms, 1434 B   -                        dead
 gamma       dead                     dead                     -
 
-VERDICT   CHECK   FOUND
-ok        paths   all 2 paths between hosts carry packets of at least 1434 bytes with at most 0.4 ms round-trip time
-problem   hosts   `gamma` at 192.0.2.3:7400 is dead: it is considered dead and was not contacted
-                  hint: start the host or its agent; if it is gone for good, remove it with `muster host forget gamma`
-ok        dns     the resolver of `alpha` at 10.208.0.1 resolves cluster names
-ok        dns     other names are forwarded to `a.root-servers.net`
-ok        dns     the resolver of `beta` at 10.208.16.1 resolves cluster names
-warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names outside the cluster: `a.root-servers.net` returned response code `Query Refused`
-                  hint: check that /etc/resolv.conf on the host names a working resolver; until then, containers cannot resolve external names
+problem  hosts: `gamma` at 192.0.2.3:7400 is dead: it is considered dead and was not contacted
+         hint: start the host or its agent; if it is gone for good, remove it with `muster host forget gamma`
+warning  dns: the resolver of `beta` at 10.208.16.1 cannot resolve names outside the cluster: `a.root-servers.net` returned response code `Query Refused`
+         hint: check that /etc/resolv.conf on the host names a working resolver; until then, containers cannot resolve external names
 ";
     let summary = "error: 6 checks: 1 problem, 1 warning\n";
     assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), (table, summary));
+    let passed = "\
+ok       paths: all 2 paths between hosts carry packets of at least 1434 bytes with at most 0.4 ms round-trip time
+ok       dns: the resolver of `alpha` at 10.208.0.1 resolves cluster names
+ok       dns: other names are forwarded to `a.root-servers.net`
+ok       dns: the resolver of `beta` at 10.208.16.1 resolves cluster names
+";
+    assert_eq!(cluster.run("doctor --network --verbose").stdout, format!("{table}{passed}"));
     let json = cluster.run("doctor --network --json").json();
     assert_eq!(json["overlay"], "quic");
     assert_eq!(json["hosts"][0]["found"]["paths"][0]["packets"]["answered"], 10);
@@ -100,7 +102,7 @@ warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names out
 #[test]
 fn doctor_queries_the_resolver() {
     let cluster = Cluster::new(SHOP);
-    let output = cluster.run("doctor --docker unix:///nowhere/docker.sock");
+    let output = cluster.run("doctor --verbose --docker unix:///nowhere/docker.sock");
     let message = "the resolver at 10.208.0.1 resolves cluster names";
     assert!(output.stdout.contains(message), "{}", output.stdout);
 }
@@ -291,7 +293,7 @@ fn untrusted_control_characters_are_escaped() {
     cluster.agent.state().notes = vec![Advice { message: hostile(), hint: Some(hostile()) }];
     check("up");
     cluster.agent.state().altered = Some(hostile());
-    check("audit");
+    check("access audit");
     cluster.agent.state().next_error = Some(ApiError::cluster(HOSTILE).hint(HOSTILE));
     check("ls");
     let missing = cluster.run("up -f a\u{1b}[2J.yaml").stderr;

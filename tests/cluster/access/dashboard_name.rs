@@ -99,9 +99,9 @@ fn link_and_session_work_under_a_trusted_name_when_its_host_fails() {
 /// A member may have a site of the same name, but that is another origin, and does not change the certificate.
 fn check_member_cannot_take_the_origin(browser: &Browser<'_>) {
     let Browser { cluster, folder } = browser;
-    let invitation = browser.muster("h1", "operator create anna --role member").success();
+    let invitation = browser.muster("h1", "access invite anna --role member").success();
     cluster.operator(folder, &format!("MUSTER context add lab {invitation}")).success();
-    browser.muster("h1", "project grant shop anna deployer").success();
+    browser.muster("h1", "access grant shop anna deployer").success();
     let up = |line: &str| {
         let file = format!(
             "name: shop\nservices:\n  web:\n    image: busybox:1\n    stop_signal: SIGKILL\n    \

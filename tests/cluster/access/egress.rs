@@ -156,7 +156,7 @@ fn restricted_containers_reach_the_internet_but_not_the_lan_or_the_hosts() {
     assert_eq!(first(), "1");
 
     // The setting of the project applies to running containers.
-    cluster.muster("h2", &["project", "grant", "shop", "anna", "deployer"]).success();
+    cluster.muster("h2", &["access", "grant", "shop", "anna", "deployer"]).success();
     await_reached(&cluster, "web", &all, &OPEN);
     assert_eq!(reached(&cluster, "both", &all), OPEN);
     assert!(is_answered_by("web", &cluster.address("outside")));
@@ -165,6 +165,6 @@ fn restricted_containers_reach_the_internet_but_not_the_lan_or_the_hosts() {
     let site = ["curl", "-fsS", "-m", "5", "-HHost:lan.test", &cluster.address("h2")];
     assert_eq!(cluster.exec("outside", &site).success(), "hello");
 
-    cluster.muster("h2", &["project", "limit", "shop", "--egress", "any"]).success();
+    cluster.muster("h2", &["access", "limit", "shop", "--egress", "any"]).success();
     await_reached(&cluster, "web", &all, &all);
 }

@@ -41,9 +41,9 @@ networks: {{proxy: {{external: true}}}}
 
 /// Makes anna a deployer of `shop`.
 fn add_member(cluster: &Cluster, folder: &Path) {
-    let token = cluster.muster("h1", &["operator", "create", "anna", "--role", "member"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna", "--role", "member"]).success();
     cluster.operator(folder, &format!("MUSTER context add lab {token}")).success();
-    cluster.muster("h1", &["project", "grant", "shop", "anna", "deployer"]).success();
+    cluster.muster("h1", &["access", "grant", "shop", "anna", "deployer"]).success();
 }
 
 /// Runs a command as anna on a Compose file.
@@ -92,7 +92,7 @@ fn traefik_only_follows_checked_labels_of_a_member() {
     assert!(visit("bank.test", "/").contains("401"));
 
     // Without any member, the app still runs what one has deployed.
-    cluster.muster("h1", &["operator", "rm", "anna"]).success();
+    cluster.muster("h1", &["access", "rm", "anna"]).success();
     cluster.muster("h1", &["scale", "-p", "shop", "web=2"]).success();
     let list = "docker -H unix:///var/lib/muster/docker-api/cluster.sock ps --format '{{.Names}} {{.Labels}}'";
     wait_for("the socket lists the new replica", SHORT_TIMEOUT, || {

@@ -23,7 +23,7 @@ fn viewer_reads_no_credentials_in_logs_or_errors_of_docker() {
     let folder = cluster.compose("shop", FILE);
     std::fs::write(folder.join("key"), "private-file\n").expect("the folder is ours");
     cluster.shell("h1", &folder, "MUSTER up -d").success();
-    let token = cluster.muster("h2", &["operator", "create", "ben", "--role", "viewer"]).success();
+    let token = cluster.muster("h2", &["access", "invite", "ben", "--role", "viewer"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
     let ben = |line: &str| {
         let ended = cluster.operator(&folder, &format!("MUSTER --context lab {line}"));
@@ -33,7 +33,7 @@ fn viewer_reads_no_credentials_in_logs_or_errors_of_docker() {
     wait_for("the error", SHORT_TIMEOUT, || ben("ps -a --json").contains("size=1m,(secret)"));
     wait_for("the output", SHORT_TIMEOUT, || ben("logs web").contains("key (secret)"));
     assert!(ben("events --json").contains("broken"));
-    let setting = cluster.muster("h2", &["operator", "viewers"]).success();
+    let setting = cluster.muster("h2", &["access", "viewers"]).success();
     assert!(
         setting.contains("only see the names"),
         "a host that joins gets the setting: {setting}"

@@ -76,7 +76,7 @@ fn session_works_on_every_host_until_revoked() {
     browser.wait_for_status("h2", &ben, 401);
 
     // A viewer cannot raise her own role, and her removal ends her sessions.
-    let invitation = muster("operator create anna --role viewer").success();
+    let invitation = muster("access invite anna --role viewer").success();
     let anna = |line: &str| cluster.operator(&folder, &format!("MUSTER {line}"));
     anna(&format!("context add lab {invitation}")).success();
     for more in ["--role operator", "ben"] {
@@ -88,7 +88,7 @@ fn session_works_on_every_host_until_revoked() {
         muster("dashboard sessions").success().contains("anna")
     });
     let anna = browser.sign_in(&link);
-    muster("operator rm anna").success();
+    muster("access rm anna").success();
     browser.wait_for_status("h1", &anna, 401);
 
     let short = browser.sign_in(&muster("dashboard link --session 1s").success());

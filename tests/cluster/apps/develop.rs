@@ -79,7 +79,7 @@ fn watch_and_forward_work_from_a_laptop() {
     write(&folder, "Dockerfile", DOCKERFILE);
     write(&folder, "version", "1");
     write(&folder, "app/serve.py", SERVER_SCRIPT);
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
     let line = format!("export HOME={}/home; exec {MUSTER} --context lab", folder.display());
     let spawn = |name: &str, message: &str| {
@@ -98,8 +98,8 @@ fn watch_and_forward_work_from_a_laptop() {
     });
     check_port_forwarding(&cluster, &folder);
     assert!(cluster.is_running("outside", "watch") && cluster.is_running("outside", "forward"));
-    let log =
-        cluster.muster("h1", &["audit"]).success() + &cluster.muster("h2", &["audit"]).success();
+    let log = cluster.muster("h1", &["access", "audit"]).success()
+        + &cluster.muster("h2", &["access", "audit"]).success();
     assert!(log.contains("forward dev web/"), "{log}");
 }
 

@@ -251,7 +251,7 @@ volumes: { cache: }
 ";
     let folder = cluster.compose("laptop", file);
     let laptop = |line: &str| cluster.operator(&folder, line);
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     let prepare = "MUSTER context use lab && install -d -o 1000 -g 1000 -m 750 data";
     laptop(&format!("MUSTER context add lab {token} && {prepare}")).success();
     assert_says(&laptop("MUSTER up"), &["folder ./data", "copied from this machine"]);

@@ -50,7 +50,7 @@ fn commits_are_built_and_deployed_even_after_a_power_cut() {
     });
 
     let url = format!("ssh://root@{}:2222{}/shop", cluster.address("outside"), folder.display());
-    let add = format!("MUSTER deploy git {url} --every 5s --ssh-key");
+    let add = format!("MUSTER git add {url} --every 5s --ssh-key");
     let wrong_key = shell("h1", &format!("{add} other")).stderr;
     assert!(wrong_key.contains("Permission denied"), "{wrong_key}");
     let added = shell("h1", &format!("{add} client")).stderr;
@@ -62,7 +62,7 @@ fn commits_are_built_and_deployed_even_after_a_power_cut() {
     assert!(wrong_server.contains("Host key verification failed"), "{wrong_server}");
 
     commit("two", "echo broken >&2; false");
-    let failed = shell("h2", "MUSTER deploy sync shop").stderr;
+    let failed = shell("h2", "MUSTER git sync shop").stderr;
     assert!(failed.contains("cannot build service `web`") && failed.contains("broken"), "{failed}");
     assert_eq!(content().trim(), "1\none");
 

@@ -40,7 +40,7 @@ impl<'c> Repository<'c> {
     }
 
     pub(super) fn status(&self, app: &str) -> GitView {
-        self.run("h1", &format!("MUSTER deploy status {app} --json")).json()
+        self.run("h1", &format!("MUSTER git status {app} --json")).json()
     }
 }
 
@@ -67,28 +67,28 @@ fn apps_share_relative_paths_which_outlive_checkouts_and_apps() {
         ("apps/store/compose.yaml", &app("./store:/store, ./new:/new", "", "user: '1000:1000'")),
         ("apps/store/store/.gitkeep", ""),
     ]);
-    lab.run("h1", "MUSTER deploy git $PWD --all --path apps --every 5s").success();
+    lab.run("h1", "MUSTER git add $PWD --all --path apps --every 5s").success();
     lab.exec("store", "touch /store/.gitkeep /store/x /new/x");
     lab.exec("downloads", "echo film >/media/file");
     assert_eq!(lab.exec("player", "cat /media/file"), "film");
-    lab.run("h1", "MUSTER deploy git $PWD --path apps/player -p guest --confined").success();
+    lab.run("h1", "MUSTER git add $PWD --path apps/player -p guest --confined").success();
     assert_eq!(lab.exec("guest", "ls /media"), "", "a confined source shares nothing");
     lab.exec("db", "echo rows >/data/file");
 
     cluster.control(&["stop", "h1", "agent", "TERM"]);
     wait_for("h2 polls", LONG_TIMEOUT, || {
-        lab.run("h2", "MUSTER deploy status db").stdout.contains("by h2")
+        lab.run("h2", "MUSTER git status db").stdout.contains("by h2")
     });
     cluster.start_agent("h1");
     cluster.await_alive("h2", 2);
     lab.commit(&[("apps/db/compose.yaml", &app("../../../files/db:/data", "h1", "init: true"))]);
-    lab.run("h2", "MUSTER deploy sync db").success();
+    lab.run("h2", "MUSTER git sync db").success();
     assert_eq!(lab.exec("db", "cat /data/file"), "rows");
 
     for name in ["downloads", "player"] {
         lab.run("h2", &format!("MUSTER down -v -p {name}")).success();
     }
-    lab.run("h2", "MUSTER volume prune --yes && MUSTER deploy sync player").success();
+    lab.run("h2", "MUSTER volume prune --yes && MUSTER git sync player").success();
     assert_eq!(lab.exec("player", "cat /media/file"), "film");
 }
 
@@ -98,19 +98,19 @@ fn commit_that_does_not_reach_a_volume_is_not_synced() {
     let lab = Repository::new(&cluster);
     let file = |mount| app(mount, "", "");
     lab.commit(&[("web/compose.yaml", &file("./config:/config")), ("web/config/site.conf", "v1")]);
-    lab.run("h1", "MUSTER deploy git $PWD --all").success();
-    let sync = || lab.run("h1", "MUSTER deploy sync web");
+    lab.run("h1", "MUSTER git add $PWD --all").success();
+    let sync = || lab.run("h1", "MUSTER git sync web");
     lab.commit(&[("web/config/site.conf", "v2")]);
     sync().assert_exit(1, "add `:ro`");
     let commit = lab.commit(&[("README", "")]);
     sync().assert_exit(1, "without the changes to `web/config`");
     assert_eq!(lab.status("web").state, GitState::Failed);
-    lab.run("h1", &format!("MUSTER deploy approve web {commit}")).success();
+    lab.run("h1", &format!("MUSTER git approve web {commit}")).success();
     sync().success();
 
     let commit = lab.commit(&[("web/compose.yaml", &file("./config:/config:ro"))]);
     sync().assert_exit(1, "muster git approve web");
-    lab.run("h1", &format!("MUSTER deploy approve web {commit}")).success();
+    lab.run("h1", &format!("MUSTER git approve web {commit}")).success();
     lab.commit(&[("web/config/site.conf", "v3")]);
     sync().success();
     assert_eq!(lab.exec("web", "cat /config/site.conf"), "v3");
@@ -136,8 +136,8 @@ fn upgrade_from_3e3677f_keeps_the_data_of_relative_paths() {
         ("db/config/site.conf", "v2"),
         ("player/compose.yaml", &app("../media:/media", "", "")),
     ]);
-    lab.run("h1", "MUSTER deploy sync db").assert_exit(1, "without the changes to `db/config`");
+    lab.run("h1", "MUSTER git sync db").assert_exit(1, "without the changes to `db/config`");
     assert_eq!(lab.exec("db", "cat /config/file /media/file /data/file"), "rows\nrows\nrows");
-    lab.run("h1", "MUSTER deploy git $PWD --path player").success();
+    lab.run("h1", "MUSTER git add $PWD --path player").success();
     assert_eq!(lab.exec("player", "cat /media/file"), "rows");
 }

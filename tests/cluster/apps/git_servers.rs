@@ -41,21 +41,21 @@ fn server_behind_the_ingress_is_trusted_and_webhooks_use_the_floating_address() 
             .contains("main")
     });
     lab.run("h2", &format!("git ls-remote {url}")).assert_exit(128, "certificate");
-    lab.run("h2", &format!("MUSTER deploy git {url} --every 1h")).success();
+    lab.run("h2", &format!("MUSTER git add {url} --every 1h")).success();
 
     lab.run("h1", &format!("echo {address} git.test >>/etc/hosts")).success();
     let closed = cluster.address("outside");
     lab.run("h2", &format!("sed -i 's/.* git.test/{closed} git.test/' /etc/hosts")).success();
     let commit = Some(lab.commit(&[("compose.yaml", &app("", "", "init: true"))]));
-    lab.run("h2", "MUSTER deploy sync lab").assert_exit(1, "can reach its port");
+    lab.run("h2", "MUSTER git sync lab").assert_exit(1, "can reach its port");
     wait_for("h1 takes over", LONG_TIMEOUT, || lab.status("lab").running_commit == commit);
 
-    let create = lab.run("h2", &format!("MUSTER deploy webhook create {url}"));
+    let create = lab.run("h2", &format!("MUSTER git webhook create {url}"));
     create.assert_exit(0, "muster network address add");
     let floating = format!("{}.200", address.rsplit_once('.').expect("it is IPv4").0);
     lab.run("h1", &format!("MUSTER network address add {floating}")).success();
     let secret = create.stdout.split_whitespace().last().expect("it prints the secret");
-    let hooks: serde_json::Value = lab.run("h1", "MUSTER deploy webhook ls --json").json();
+    let hooks: serde_json::Value = lab.run("h1", "MUSTER git webhook ls --json").json();
     let endpoint = hooks[0]["endpoint"].as_str().expect("it has an address");
     assert!(endpoint.contains(&floating), "{endpoint}");
     let push = format!("curl -sf -m 2 -d '' -H 'x-gitlab-token: {secret}' {endpoint}");
@@ -95,11 +95,11 @@ fn gitea_reports_pushes_as_json_and_as_a_form() {
     };
     push("first");
     let url = format!("http://{server}/anna/lab.git");
-    let follow = format!("MUSTER deploy git {url} --every 1h --username anna --token-stdin");
+    let follow = format!("MUSTER git add {url} --every 1h --username anna --token-stdin");
     lab.run("h1", &format!("echo wrong | {follow}")).assert_exit(1, "the token has not expired");
     lab.run("h1", &format!("echo secret12 | {follow}")).success();
     let new: serde_json::Value =
-        lab.run("h1", &format!("MUSTER deploy webhook create {url} --json")).json();
+        lab.run("h1", &format!("MUSTER git webhook create {url} --json")).json();
     wait_for("the port", LONG_TIMEOUT, || {
         lab.run("outside", &format!("curl -s {}", new["endpoint"])).code == 0
     });

@@ -106,31 +106,31 @@ fn state(cluster: &Cluster) -> Vec<String> {
 #[test]
 fn tokens_are_single_use_and_bound_to_their_cluster() {
     let cluster = Cluster::agents(3);
-    cluster.muster("h1", &["init"]).success();
-    assert_refused(&cluster.muster("h2", &["join", "not-a-token"]), &["token"]);
+    cluster.muster("h1", &["cluster", "init"]).success();
+    assert_refused(&cluster.muster("h2", &["cluster", "join", "not-a-token"]), &["token"]);
 
     let token = cluster.token();
-    cluster.muster("h2", &["join", &token]).success();
+    cluster.muster("h2", &["cluster", "join", &token]).success();
     cluster.await_alive("h1", 2);
-    assert_refused(&cluster.muster("h3", &["join", &token]), &["token"]);
+    assert_refused(&cluster.muster("h3", &["cluster", "join", &token]), &["token"]);
 
     // A well-formed token with the wrong secret.
     let mut forged = cluster.token();
     let last = forged.pop().expect("a token is not empty");
     forged.push(if last == 'a' { 'b' } else { 'a' });
-    assert_refused(&cluster.muster("h3", &["join", &forged]), &["token"]);
+    assert_refused(&cluster.muster("h3", &["cluster", "join", &forged]), &["token"]);
 
     // The token's issuer is unreachable.
     let token = cluster.token();
     cluster.control(&["cut", "h3"]);
-    let cut = cluster.muster("h3", &["join", &token]);
+    let cut = cluster.muster("h3", &["cluster", "join", &token]);
     assert_refused(&cut, &["10.77.0.11"]);
     cluster.control(&["heal", "h3"]);
     assert_eq!(cluster.nodes("h1").len(), 2, "nobody came in");
 
-    cluster.muster("h3", &["join", &token]).success();
+    cluster.muster("h3", &["cluster", "join", &token]).success();
     cluster.await_alive("h1", 3);
-    assert_refused(&cluster.muster("h3", &["init"]), &["already"]);
+    assert_refused(&cluster.muster("h3", &["cluster", "init"]), &["already"]);
 }
 
 #[test]
@@ -141,15 +141,18 @@ fn overlapping_pool_is_rejected_at_init_and_join() {
     };
     route("add", "h1");
     let expected = ["10.208.0.0/12", "10.212.0.0/16", "eth0", "--pool"];
-    assert_refused(&cluster.muster("h1", &["init"]), &expected);
-    assert_refused(&cluster.muster("h1", &["init", "--pool", "127.0.0.0/8"]), &["127.0.0.0/8"]);
-    cluster.muster("h1", &["init", "--pool", "10.96.0.0/12"]).success();
+    assert_refused(&cluster.muster("h1", &["cluster", "init"]), &expected);
+    assert_refused(
+        &cluster.muster("h1", &["cluster", "init", "--pool", "127.0.0.0/8"]),
+        &["127.0.0.0/8"],
+    );
+    cluster.muster("h1", &["cluster", "init", "--pool", "10.96.0.0/12"]).success();
     cluster.exec("h2", &["ip", "route", "add", "10.97.0.0/16", "dev", "eth0"]).success();
     let expected = ["10.96.0.0/12", "10.97.0.0/16", "muster access token create"];
-    assert_refused(&cluster.muster("h2", &["join", &cluster.token()]), &expected);
+    assert_refused(&cluster.muster("h2", &["cluster", "join", &cluster.token()]), &expected);
     assert_eq!(cluster.nodes("h1").len(), 1, "it is no member");
     cluster.exec("h2", &["ip", "route", "del", "10.97.0.0/16", "dev", "eth0"]).success();
-    cluster.muster("h2", &["join", &cluster.token()]).success();
+    cluster.muster("h2", &["cluster", "join", &cluster.token()]).success();
     cluster.await_alive("h1", 2);
 }
 

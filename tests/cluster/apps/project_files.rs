@@ -82,7 +82,7 @@ fn project_files_reach_every_host() {
 /// Runs the project from a machine that is not a host.
 fn check_remote_up(cluster: &Cluster, folder: &Path) {
     write(folder, "third");
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     let operator = |line: &str| cluster.operator(folder, line);
     operator(&format!("MUSTER context add lab {}", token.trim())).success();
     operator("MUSTER --context lab up").success();

@@ -24,7 +24,7 @@ fn up_with_no_agent_starts_a_cluster_of_one() {
 #[test]
 fn other_commands_report_a_missing_agent() {
     let cluster = Cluster::bare(1);
-    for command in [&["nodes"][..], &["ls"], &["ps", "-p", "app"], &["down", "-p", "app"]] {
+    for command in [&["host", "ls"][..], &["ls"], &["ps", "-p", "app"], &["down", "-p", "app"]] {
         let output = cluster.exec_in("h1", Path::new("/"), &[&[MUSTER], command].concat());
         assert_eq!(output.code, 1, "{command:?}: {output:?}");
         let errors: Vec<&str> =

@@ -235,12 +235,12 @@ fn drain_drops_no_requests_and_keeps_the_host_empty() {
     let on_h2 = || cluster.spread(&["h2"], "page").values().sum::<usize>();
     assert!(on_h2() > 0, "three replicas are spread over three hosts");
     // Run the command on a host other than the drained one.
-    let output = cluster.muster_in("h3", Path::new("/"), &["node", "drain", "h2"]);
+    let output = cluster.muster_in("h3", Path::new("/"), &["host", "drain", "h2"]);
     assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(on_h2(), 0, "{output:?}");
     cluster.muster_in("h1", &folder, &["scale", "page=6"]).success();
     assert_eq!(on_h2(), 0, "nothing new is placed there");
-    cluster.muster_in("h2", Path::new("/"), &["node", "activate", "h2"]).success();
+    cluster.muster_in("h2", Path::new("/"), &["host", "activate", "h2"]).success();
     cluster.muster_in("h1", &folder, &["scale", "page=9"]).success();
     assert!(on_h2() > 0, "an active host is used again");
     let visits = visitors.finish();

@@ -199,7 +199,7 @@ fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
 
 fn check_audit_log(cluster: &Cluster, local: &str, remote: &str) {
     for host in [local, remote] {
-        let log = cluster.muster(host, &["audit"]).success();
+        let log = cluster.muster(host, &["access", "audit"]).success();
         assert!(log.contains("copy from copies page/1:/tmp/much"), "{log}");
         assert!(log.contains("copy to copies page/1:/srv"), "{log}");
     }
@@ -207,7 +207,7 @@ fn check_audit_log(cluster: &Cluster, local: &str, remote: &str) {
 
 fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     let operator = |line: &str| cluster.operator(folder, line);
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     operator(&format!("MUSTER context add lab {token}")).success();
     operator("MUSTER --context lab cp tree page:/srv/elsewhere").success();
     operator("MUSTER --context lab cp page:/srv/elsewhere elsewhere").success();
@@ -219,7 +219,7 @@ fn check_remote_operator(cluster: &Cluster, folder: &Path) {
         "{} bytes of {LARGE_FILE_SIZE} came",
         received.len()
     );
-    let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "ben", "--role", "viewer"]).success();
     operator(&format!("MUSTER context add looks {token}")).success();
     let refused = operator("MUSTER --context looks cp page:/etc/hosts hosts");
     refused.assert_exit(1, "which may not change anything");
@@ -233,7 +233,7 @@ fn check_interrupted_copy(cluster: &Cluster, local: &str, remote: &str, folder: 
     );
     cluster.spawn_in(local, "half", folder, &["sh", "-c", &line]);
     wait_for("it is on its way", SHORT_TIMEOUT, || {
-        cluster.muster(local, &["audit"]).success().contains("copy to copies page/1:/opt")
+        cluster.muster(local, &["access", "audit"]).success().contains("copy to copies page/1:/opt")
     });
     cluster.control(&["kill", remote]);
     wait_for("it is over", LONG_TIMEOUT, || !cluster.is_running(local, "half"));

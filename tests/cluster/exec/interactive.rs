@@ -229,14 +229,14 @@ fn await_no_sessions(cluster: &Cluster) {
 
 fn check_audit_log(cluster: &Cluster, local: &str, remote: &str) {
     for host in [local, remote] {
-        let log = cluster.muster(host, &["audit"]).success();
+        let log = cluster.muster(host, &["access", "audit"]).success();
         assert!(log.contains("exec front page/1 sh"), "{log}");
         assert!(!log.contains("echo out"), "{log}");
     }
 }
 
 fn check_remote_operator(cluster: &Cluster, folder: &Path) {
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     let operator = |line: &str| cluster.operator(folder, line);
     operator(&format!("MUSTER context add lab {token}")).success();
     let both = operator("MUSTER --context lab exec page sh -c 'echo out; echo err >&2; exit 3'");
@@ -247,7 +247,7 @@ fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     assert!(is_same, "all came back");
     let run = operator("echo typed | MUSTER --context lab run --rm page cat");
     assert_eq!((run.code, run.stdout.as_str()), (0, "typed\n"), "{run:?}");
-    let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "ben", "--role", "viewer"]).success();
     operator(&format!("MUSTER context add looks {token}")).success();
     operator("MUSTER --context looks exec page ls").assert_exit(1, "which may not change anything");
 }

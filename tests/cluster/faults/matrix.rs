@@ -210,7 +210,7 @@ fn row_20_full_disk_rejects_changes_but_keeps_serving() {
     let disk = "/var/lib/muster";
     cluster.exec("h1", &["mount", "-t", "tmpfs", "-o", "size=32m", "tmpfs", disk]).success();
     cluster.start_agent("h1");
-    cluster.muster("h1", &["init"]).success();
+    cluster.muster("h1", &["cluster", "init"]).success();
     let folder = cluster.up("h1", "page", PAGE, &["--wait"]);
     let before = cluster.containers("h1", "page");
     let fill = ["sh", "-c", "yes | dd of=/var/lib/muster/ballast bs=64k status=none; sync"];

@@ -52,7 +52,7 @@ fn backup_restores_a_lost_cluster_on_new_machines() {
     std::fs::write(folder.join("key"), SECRET).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up"]).success();
     check_job_secret(&cluster);
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     let operator = |line: &str| cluster.operator(&folder, line);
     operator(&format!("MUSTER context add lab {token}")).success();
     std::fs::write(folder.join("pass"), "a b c\n").expect("the folder is ours");
@@ -70,7 +70,7 @@ fn backup_restores_a_lost_cluster_on_new_machines() {
     let restore = [&["cluster", "restore", "save.age", "--yes"][..], &passphrase].concat();
     cluster.muster_in("h1", &folder, &restore).success();
     wait_for("the app serves its secret again", LONG_TIMEOUT, || served(&cluster, "h1") == SECRET);
-    cluster.muster("h2", &["join", &cluster.token()]).success();
+    cluster.muster("h2", &["cluster", "join", &cluster.token()]).success();
     wait_for("on both hosts", LONG_TIMEOUT, || served(&cluster, "h2") == SECRET);
     check_job_secret(&cluster);
     check_operator_access(&cluster, &folder);
@@ -80,7 +80,7 @@ fn backup_restores_a_lost_cluster_on_new_machines() {
 fn check_operator_access(cluster: &Cluster, folder: &Path) {
     let apps = cluster.operator(folder, "MUSTER --context lab ls -q").success();
     assert_eq!(apps, "vault");
-    cluster.operator(folder, "MUSTER --context lab token create").success();
+    cluster.operator(folder, "MUSTER --context lab access token create").success();
 }
 
 fn check_no_empty_volume(cluster: &Cluster) {
@@ -93,7 +93,7 @@ fn check_no_empty_volume(cluster: &Cluster) {
     assert!(reason.contains("`vault_data` is on"), "{replicas:?}");
     let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
     for node in lost {
-        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
+        cluster.muster("h1", &["host", "forget", "--yes", node.id.as_str(), "--force"]).success();
     }
     wait_for("it begins empty when told to", SHORT_TIMEOUT, || {
         HOSTS.iter().any(|host| !cluster.containers(host, "store").is_empty())

@@ -126,7 +126,7 @@ fn bare_machines_become_a_cluster_with_one_command() {
     let did = |what| again.stderr.contains(what);
     assert!(did("is already a host") && did("install the packages docker.io"), "{}", again.stderr);
     again.success();
-    let nodes = machines.run("MUSTER nodes --quiet").success();
+    let nodes = machines.run("MUSTER host ls --quiet").success();
     assert_eq!(nodes.lines().collect::<Vec<_>>(), ["h1", "h2", "h3"]);
     let context = machines.run("MUSTER context show default").success();
     assert_eq!(context.matches(":7400").count(), 3, "any host can fail: {context}");
@@ -145,13 +145,13 @@ fn bare_machines_become_a_cluster_with_one_command() {
     systemd::run(cluster, "h3", &["systemctl", "start", "muster"]).success();
     machines.run("MUSTER host rm --identity id H3").success();
     assert!(!has_muster("h3"), "the program is gone");
-    assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
+    assert_eq!(machines.run("MUSTER host ls --quiet").success().lines().count(), 2);
     assert!(cluster.page("h1", PORT).is_some(), "the page answers from another host");
     machines.run("MUSTER host add --identity id H3").success();
 
     remove_host_with_data(&machines);
     assert!(!has_muster("h1"), "the program is gone");
-    assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
+    assert_eq!(machines.run("MUSTER host ls --quiet").success().lines().count(), 2);
     assert!(cluster.page("h2", PORT).is_some(), "the page answers from another host");
 
     check_context_skips_removed_host(&machines);
@@ -164,10 +164,14 @@ fn check_context_skips_removed_host(machines: &Machines) {
     let mut hosts = ["h2", "h3"];
     hosts.sort_by_key(|host| context.find(&cluster.address(host)));
     let [first, other] = hosts;
-    systemd::run(cluster, other, &["/usr/local/bin/muster", "node", "rm", "--force", first])
-        .success();
+    systemd::run(
+        cluster,
+        other,
+        &["/usr/local/bin/muster", "host", "forget", "--yes", "--force", first],
+    )
+    .success();
     wait_for("the other host answers", SHORT_TIMEOUT, || {
-        machines.run("MUSTER nodes --quiet").stdout.trim() == other
+        machines.run("MUSTER host ls --quiet").stdout.trim() == other
     });
 }
 
@@ -186,17 +190,18 @@ fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     let [old, _] = sizes();
     // A different binary that works just as well.
     machines.run("cp MUSTER new && echo >>new").success();
-    let upgrade = "MUSTER upgrade --identity id --program new";
+    let upgrade = "MUSTER cluster upgrade --identity id --program new";
     // Listing a machine twice must not overwrite its rollback binary.
     assert!(machines.run(&format!("{upgrade} H1 H2 H2")).success().is_empty());
     assert_eq!(sizes(), [old + 1; 2]);
     let again = machines.run(upgrade);
     assert!(again.stderr.contains("0 hosts changed"), "{}", again.stderr);
-    let broken = "head -c 4096 MUSTER >broken; MUSTER upgrade --identity id --program broken";
+    let broken =
+        "head -c 4096 MUSTER >broken; MUSTER cluster upgrade --identity id --program broken";
     let broken = machines.run(broken);
     assert!(broken.stderr.contains("does not run there"), "{}", broken.stderr);
     assert_eq!(sizes(), [old + 1; 2], "nothing was changed");
-    machines.run("MUSTER upgrade --identity id --back").success();
+    machines.run("MUSTER cluster upgrade --identity id --back").success();
     assert_eq!(sizes(), [old; 2]);
 
     // The service only starts with the old program.
@@ -260,7 +265,7 @@ fn hosts_get_verified_binaries_for_their_processors_from_a_release() {
     let before = installed();
     publish(&format!("echo >>{amd}"));
     pretend("aarch64");
-    let upgrade = "MUSTER upgrade -i id --release .";
+    let upgrade = "MUSTER cluster upgrade -i id --release .";
     run(&format!("echo >>{arm}; {upgrade} H1 H2")).assert_exit(1, "does not match its checksum");
     assert_eq!(installed(), before);
     run(&format!("{upgrade} H1")).assert_exit(0, "1 host changed");
@@ -307,10 +312,11 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
         run(host, &format!("install {released} /usr/local/bin/muster && muster agent install"));
         cluster.load(host, &["busybox:1"]);
     }
-    run("h1", "muster cluster init");
+    // The released program only knows these spellings.
+    run("h1", "muster init");
     for host in &hosts[1..] {
-        let token = run("h1", "muster access token create");
-        run(host, &format!("muster cluster join {token}"));
+        let token = run("h1", "muster token create");
+        run(host, &format!("muster join {token}"));
     }
     let folder = cluster.compose("page", PAGE);
     run("h1", &format!("cd {} && muster up", folder.display()));
@@ -319,7 +325,7 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
         hosts.iter().all(|host| cluster.page(host, PORT).is_some())
     });
     let visitors = LoadGenerator::start(cluster, &hosts, PORT);
-    let upgrade = machines.with_ssh("MUSTER upgrade --identity id");
+    let upgrade = machines.with_ssh("MUSTER cluster upgrade --identity id");
     cluster.shell("h1", &machines.home, &upgrade).success();
     let visits = visitors.finish();
     assert!(
@@ -343,7 +349,7 @@ fn remove_host_with_data(machines: &Machines) {
         for refused in ["--dry-run", ""].map(remove) {
             refused.assert_exit(1, reason);
         }
-        assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
+        assert!(!machines.run("MUSTER host ls").success().contains("drain"), "nothing was changed");
     };
     // Without the volume, its constraint still ties it to h1.
     up(&STATEFUL_APP.replace("'data:/data'", ""));

@@ -122,7 +122,7 @@ fn write_program(path: &Path, text: &str) {
 }
 
 fn provider(cluster: &Cluster, host: &str) -> ProviderView {
-    cluster.muster(host, &["node", "provider", "--json"]).json()
+    cluster.muster(host, &["host", "provider", "--json"]).json()
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
     fs::write(shelf.place("h3"), "").expect("the folder is ours");
     let program = shelf.program();
     let times = ["--pending", "2s", "--empty", "5s", "--pause", "1s", "--join-within", "60s"];
-    let set = [&["node", "provider", "set", &program, "--max", "4"], times.as_slice()].concat();
+    let set = [&["host", "provider", "set", &program, "--max", "4"], times.as_slice()].concat();
     let set = cluster.muster("h1", &set);
     assert!(set.code == 0 && !set.stderr.contains("warning"), "{set:?}");
 
@@ -144,7 +144,7 @@ fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
             && cluster.spread(&["h1", "h2", "h3"], "wide").values().sum::<usize>() == 3
     });
     cluster.await_settled("h2", "wide");
-    let shown = cluster.muster("h2", &["node", "provider"]).success();
+    let shown = cluster.muster("h2", &["host", "provider"]).success();
     assert!(shown.contains("`h3` joined as machine 1"), "{shown}");
     assert_eq!(shelf.tokens.len(), 1, "it was asked for once");
     let nodes = cluster.nodes("h1");
@@ -168,9 +168,9 @@ fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
         let problem = provider(cluster, "h1").problem;
         problem.is_some_and(|problem| problem == "the provider refused: the shelf is empty")
     });
-    let shown = cluster.muster("h2", &["node", "provider"]);
+    let shown = cluster.muster("h2", &["host", "provider"]);
     assert!(shown.stderr.contains("the shelf is empty"), "{shown:?}");
-    cluster.muster("h1", &["node", "provider", "off"]).success();
+    cluster.muster("h1", &["host", "provider", "off"]).success();
     assert_eq!(provider(&cluster, "h2").command, None);
     for host in ["h1", "h2", "h3"] {
         let log = cluster.output_of(host, "agent");
@@ -186,7 +186,7 @@ fn refused(cluster: &Cluster) {
         (["set", "/bin/sh", "--max", "0"], "the minimum of 1 hosts exceeds the maximum of 0"),
     ];
     for (arguments, message) in cases {
-        let arguments = [&["node", "provider"], arguments.as_slice()].concat();
+        let arguments = [&["host", "provider"], arguments.as_slice()].concat();
         let output = cluster.muster("h1", &arguments);
         assert_eq!(output.code, 1, "{arguments:?}: {output:?}");
         assert!(output.stderr.contains(message) && output.stderr.contains("hint: "), "{output:?}");

@@ -76,7 +76,7 @@ fn row_52_systemd_restarts_an_agent_that_exits_or_hangs() {
     let drop_in = cluster.folder("units/muster.service.d").join("watchdog.conf");
     std::fs::write(drop_in, "[Service]\nWatchdogSec=10\n").expect("the folder is ours");
     host.run(&[MUSTER, "agent", "install"]);
-    cluster.muster("h1", &["init"]).success();
+    cluster.muster("h1", &["cluster", "init"]).success();
     cluster.up("h1", "page", PAGE, &[]);
     let before = start_times(cluster, "h1", &["page"]);
 
@@ -117,7 +117,7 @@ fn unit_lets_the_agent_copy_a_setgid_folder() {
     let cluster = &host.cluster;
     cluster.load("h1", &["busybox:1", RESTIC]);
     host.run(&[MUSTER, "agent", "install"]);
-    cluster.muster("h1", &["init"]).success();
+    cluster.muster("h1", &["cluster", "init"]).success();
     let folder = cluster.compose("shared", SETGID);
     let shell = |line: &str| cluster.shell("h1", &folder, line).success();
     shell("mkdir /run/nas && echo secret >pass && MUSTER up");

@@ -27,7 +27,7 @@ fn prediction_comes_true_after_a_power_cut() {
     if cluster.host_of("db") != "h2" {
         cluster.muster("h1", &["volume", "mv", "shop_data", "h2"]).success();
     }
-    let predict = || cluster.muster("h2", &["node", "whatif", "h2", "--json"]).json::<Prediction>();
+    let predict = || cluster.muster("h2", &["host", "whatif", "h2", "--json"]).json::<Prediction>();
     wait_for("the database has a copy", LONG_TIMEOUT, || {
         predict().impacts.iter().any(|impact| impact.lost_seconds.is_some())
     });
@@ -68,5 +68,5 @@ fn prediction_comes_true_after_a_power_cut() {
         assert_eq!(actual.map(|one| one.host), impact.to, "{impact:?}");
     }
     assert_eq!([8082, 8083].map(|port| cluster.page("h1", port)), [None, None]);
-    cluster.muster("h1", &["node", "whatif", "h2"]).assert_exit(1, "is already down");
+    cluster.muster("h1", &["host", "whatif", "h2"]).assert_exit(1, "is already down");
 }

@@ -71,7 +71,7 @@ fn up_builds_with_secrets_and_an_ssh_agent() {
     cluster.spawn_in("h1", "ssh-agent", &folder, &["python3", "agent.py"]);
     wait_for("the SSH agent listens", SHORT_TIMEOUT, || folder.join("agent.sock").exists());
     // Context, secret and SSH agent are on the operator's machine, and the builder on a host.
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
     let up = cluster.operator(&folder, "MUSTER --context lab up");
     up.assert_exit(0, "RUN --mount=type=secret");
@@ -107,13 +107,13 @@ fn built_image_survives_the_loss_of_its_host() {
     cluster.init_and_join(&[]);
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("shop", SITE);
-    cluster.shell("h1", &folder, "MUSTER node label h1 web=yes && MUSTER up").success();
+    cluster.shell("h1", &folder, "MUSTER host label h1 web=yes && MUSTER up").success();
     let has_image = || !cluster.docker("h2", &["images", "-q", "shop-site"]).is_empty();
     wait_for("the other host has the image", LONG_TIMEOUT, has_image);
     cluster.control(&["kill", "h1"]);
     // Cleanup runs several times meanwhile.
     cluster.await_alive("h2", 1);
-    cluster.muster("h2", &["node", "label", "h2", "web=yes"]).success();
+    cluster.muster("h2", &["host", "label", "h2", "web=yes"]).success();
     wait_for("it runs on the other host", LONG_TIMEOUT, || {
         cluster.containers("h2", "site").len() == 1
     });

@@ -23,7 +23,7 @@ const SHOP: &str = "services:
     stop_signal: SIGKILL
 ";
 
-pub(super) const LOGIN: &str = "registry login -u anna --password-stdin 127.0.0.1:5000";
+pub(super) const LOGIN: &str = "image registry login -u anna --password-stdin 127.0.0.1:5000";
 
 /// Starts a registry on each of two hosts, with the same content.
 pub(super) fn with_registry(cluster: &Cluster) -> PathBuf {
@@ -58,15 +58,15 @@ fn one_login_works_on_all_hosts() {
     let wrong = cluster.shell("h2", &folder, &format!("echo guessed | MUSTER {LOGIN}"));
     let message = "`127.0.0.1:5000` rejected the login";
     wrong.assert_exit(1, message);
-    assert_eq!(cluster.muster("h1", &["registry", "ls", "-q"]).stdout, "");
+    assert_eq!(cluster.muster("h1", &["image", "registry", "ls", "-q"]).stdout, "");
 
     let right = cluster.shell("h2", &folder, &format!("echo open sesame | MUSTER {LOGIN}"));
     right.success();
-    assert_eq!(cluster.muster("h1", &["registry", "ls", "-q"]).stdout, "127.0.0.1:5000\n");
+    assert_eq!(cluster.muster("h1", &["image", "registry", "ls", "-q"]).stdout, "127.0.0.1:5000\n");
     cluster.muster_in("h1", &folder, &["up"]).success();
     assert_eq!(cluster.spread(&["h1", "h2"], "web").len(), 2);
     cluster.muster("h1", &["down", "-p", "shop"]).success();
-    cluster.muster("h1", &["registry", "logout", REGISTRY]).success();
+    cluster.muster("h1", &["image", "registry", "logout", REGISTRY]).success();
     assert_eq!(cluster.muster_in("h1", &folder, &["up"]).code, 1, "the login is gone");
 
     // `up` shares the login of whoever runs it.

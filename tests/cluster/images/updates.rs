@@ -58,7 +58,7 @@ fn good_version_is_applied_bad_one_undone_and_major_one_reported() {
     fs::write(&program, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file is ours");
     let alerts = || fs::read_to_string(program.with_extension("json")).unwrap_or_default();
-    shell(&format!("MUSTER notify add own --no-test --after 20s --command {}", program.display()));
+    shell(&format!("MUSTER alert add own --no-test --after 20s --command {}", program.display()));
     publish("1.0.0", WORKS);
     fs::write(folder.join("compose.yaml"), SHOP).expect("the folder is ours");
     shell("MUSTER up --wait");

@@ -35,8 +35,8 @@ fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
     let folder = cluster.compose("shop", &chatty(1));
     let muster = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}")).success();
     muster("up");
-    muster(&format!("notify add own --after 2s --command {}", script.display()));
-    muster(&format!("log-sink add disk file://{}", sink.display()));
+    muster(&format!("alert add own --after 2s --command {}", script.display()));
+    muster(&format!("cluster log-sink add disk file://{}", sink.display()));
     cluster.compose("shop", &chatty(2));
     muster("up --wait");
 

@@ -149,7 +149,7 @@ fn check_planned_moves(cluster: &Cluster) {
     let visitors = LoadGenerator::start_at(cluster, ports.into());
     let old = [IPV4, IPV6].map(|to| connect(cluster, to));
     old.iter().for_each(check_echo);
-    cluster.muster("h3", &["node", "drain", "h1"]).success();
+    cluster.muster("h3", &["host", "drain", "h1"]).success();
     await_holder(cluster, "h2");
     wait_for("h1 drains", SHORT_TIMEOUT, || {
         list(cluster, "h2").iter().all(|view| view.draining == ["h1"])
@@ -161,7 +161,7 @@ fn check_planned_moves(cluster: &Cluster) {
         cluster.exec(host, &["ip", "neighbour", "flush", "all"]).success();
         old.iter().chain([&new]).for_each(check_echo);
     }
-    cluster.muster("h3", &["node", "activate", "h1"]).success();
+    cluster.muster("h3", &["host", "activate", "h1"]).success();
     cluster.restart_agent("h2", "TERM");
     await_holder(cluster, "h1");
     await_standby(cluster, "h1");
@@ -203,7 +203,7 @@ fn routed_address_alert_port_53_and_large_range_across_a_reboot() {
     );
     let log =
         |program: &PathBuf| fs::read_to_string(program.with_extension("log")).unwrap_or_default();
-    let line = format!("MUSTER notify add own --after 1s --command {}", notify.display());
+    let line = format!("MUSTER alert add own --after 1s --command {}", notify.display());
     cluster.shell("h1", &folder, &line).success();
     fs::write(route.with_extension("h1"), "").expect("the folder is ours");
     let add = format!("add 192.0.2.50 --command {}", route.display());

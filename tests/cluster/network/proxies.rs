@@ -192,12 +192,12 @@ fn losing_a_proxy_never_publishes_its_sites() {
     await_status(&cluster, &HOSTS, NOTES, "401");
     cluster.control(&["kill", "h3"]);
     cluster.await_alive("h1", 2);
-    run(&proxy, &["node", "rm", "h3", "--force"]);
+    run(&proxy, &["host", "forget", "--yes", "h3", "--force"]);
     check_closed(&cluster);
     run(&proxy, &["down", "-v"]);
     check_withheld(&cluster, &HOSTS);
 
     // A removed host that still runs stops serving everything.
-    run(&app, &["node", "rm", "h2", "--force"]);
+    run(&app, &["host", "forget", "--yes", "h2", "--force"]);
     await_status(&cluster, &["h2"], STATUS, "000");
 }

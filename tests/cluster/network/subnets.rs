@@ -22,8 +22,8 @@ const POOL: &str = "10.96.0.0/17";
 
 #[track_caller]
 fn join(cluster: &Cluster, host: &str, name: &str, issuer: &str) {
-    let token = cluster.muster(issuer, &["token", "create"]).success();
-    cluster.muster(host, &["join", &token, "--name", name]).success();
+    let token = cluster.muster(issuer, &["access", "token", "create"]).success();
+    cluster.muster(host, &["cluster", "join", &token, "--name", name]).success();
 }
 
 /// The subnet of each host that `seen_by` knows, by name.
@@ -39,7 +39,7 @@ fn differ(subnets: &[(String, Ipv4Net)]) -> bool {
 #[test]
 fn concurrent_joins_get_distinct_subnets() {
     let cluster = Cluster::agents(4);
-    cluster.muster("h1", &["init"]).success();
+    cluster.muster("h1", &["cluster", "init"]).success();
     join(&cluster, "h2", "h2", "h1");
     thread::scope(|scope| {
         for (host, issuer) in [("h3", "h1"), ("h4", "h2")] {
@@ -55,7 +55,7 @@ fn concurrent_joins_get_distinct_subnets() {
 #[test]
 fn subnet_conflict_renumbers_one_host_and_its_containers() {
     let cluster = Cluster::agents(4);
-    cluster.muster("h1", &["init", "--pool", POOL]).success();
+    cluster.muster("h1", &["cluster", "init", "--pool", POOL]).success();
     join(&cluster, "h2", "h2", "h1");
     join(&cluster, "h3", "lost", "h1");
     cluster.load("h1", &["busybox:1"]);
@@ -92,7 +92,7 @@ fn subnet_conflict_renumbers_one_host_and_its_containers() {
     cluster.await_settled("h1", "page");
     let before = ["h3", "h4"].map(|host| cluster.containers(host, "page"));
     // Now a subnet is free.
-    cluster.muster("h1", &["node", "rm", "lost", "--force"]).success();
+    cluster.muster("h1", &["host", "forget", "--yes", "lost", "--force"]).success();
     wait_for("each host has its own subnet", LONG_TIMEOUT, || {
         ["h1", "h2", "h3", "h4"].iter().all(|host| {
             cluster.await_alive(host, 4);
@@ -118,7 +118,7 @@ fn subnet_conflict_renumbers_one_host_and_its_containers() {
             let found = cluster.exec(&name, &["docker", "exec", &id, "sh", "-c", all]);
             let reaches_all = found.code == 0 && found.stdout.trim() == "4";
             if !reaches_all {
-                let nodes = cluster.muster(&name, &["nodes"]).stdout;
+                let nodes = cluster.muster(&name, &["host", "ls"]).stdout;
                 let replicas = cluster.muster(&name, &["ps", "-p", "page"]).stdout;
                 eprintln!("{}{}{nodes}{replicas}", found.stdout, found.stderr);
             }

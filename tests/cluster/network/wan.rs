@@ -108,7 +108,7 @@ fn await_address(cluster: &Cluster, (from, of): (&str, &str), ip: &str) {
 
 /// Returns the output of `doctor --network` with single spaces, since its tables wrap.
 fn doctor(cluster: &Cluster, host: &str) -> String {
-    let output = cluster.muster(host, &["doctor", "--network"]).stdout;
+    let output = cluster.muster(host, &["doctor", "--network", "--verbose"]).stdout;
     output.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -142,7 +142,7 @@ fn hosts_stay_connected_through_every_nat_type() {
 
     let unwrapped = cluster.exec("h1", &["cat", "/sys/class/net/muster1/statistics/rx_bytes"]);
     assert_eq!(unwrapped.success(), "0", "the relay does not decrypt the packets");
-    let shown = cluster.muster("h2", &["nodes"]);
+    let shown = cluster.muster("h2", &["host", "ls"]);
     assert!(shown.stdout.contains("via h1") && shown.stderr.contains("doctor"), "{shown:?}");
     let report = doctor(&cluster, "h1");
     for message in ["between `h2` and `h4` is relayed by `h1`", "forward UDP port 7400", "direct, "]
@@ -220,7 +220,7 @@ fn host_is_found_by_dns_when_all_addresses_are_stale() {
             cluster.exec(&host, &["sh", "-ec", &script]).success();
         }
     };
-    let refused = cluster.muster("h1", &["init", "--advertise", "home.test"]);
+    let refused = cluster.muster("h1", &["cluster", "init", "--advertise", "home.test"]);
     refused.assert_exit(1, "cannot resolve `home.test");
     publish(&cluster.address("h1"));
     cluster.init_and_join(&["--advertise", "home.test"]);

@@ -46,10 +46,10 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn init_and_join(&self, options: &[&str]) {
         let hosts = self.hosts();
-        self.muster("h1", &[&["init"], options].concat()).success();
+        self.muster("h1", &[&["cluster", "init"], options].concat()).success();
         for host in &hosts[1..] {
             let token = self.token();
-            self.muster(host, &["join", &token]).success();
+            self.muster(host, &["cluster", "join", &token]).success();
         }
         self.await_alive("h1", hosts.len());
     }
@@ -105,6 +105,7 @@ impl Cluster {
                 may_restart = false;
                 start();
             }
+            // `nodes` is the spelling that released programs know too.
             socket.exists()
                 && !self.exec(host, &[program, "nodes"]).stderr.contains("/run/muster.sock")
         });
@@ -113,7 +114,7 @@ impl Cluster {
     /// Creates a join token.
     #[track_caller]
     pub(crate) fn token(&self) -> String {
-        self.muster("h1", &["token", "create"]).success()
+        self.muster("h1", &["access", "token", "create"]).success()
     }
 
     /// Runs `muster` on a host.
@@ -141,7 +142,7 @@ impl Cluster {
     /// Returns the output of `muster host ls` on a host.
     #[track_caller]
     pub(crate) fn nodes(&self, host: &str) -> Vec<Node> {
-        self.muster(host, &["nodes", "--json"]).json()
+        self.muster(host, &["host", "ls", "--json"]).json()
     }
 
     /// Returns the output of `muster ps` on a host, or `None` if it does not know the app.
@@ -154,7 +155,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn await_alive(&self, host: &str, n_hosts: usize) -> Duration {
         wait_for(&format!("{host} sees {n_hosts} live hosts"), SHORT_TIMEOUT, || {
-            let text = self.muster(host, &["nodes", "--json"]).stdout;
+            let text = self.muster(host, &["host", "ls", "--json"]).stdout;
             serde_json::from_str::<Vec<Node>>(&text).is_ok_and(|nodes| {
                 nodes.iter().filter(|node| node.liveness == Liveness::Alive).count() == n_hosts
             })

@@ -58,15 +58,16 @@ impl<'a> App<'a> {
         self.run(&format!("volume mv --replace shop_data {host}")).success();
     }
 
-    /// Waits for a line of `volume ls`, and returns the name of its volume.
+    /// Waits for a row of `volume ls` about a host, and returns its first cell: the name of a local copy, or an app.
     #[track_caller]
     fn await_volume(&self, host: &str, state: &str) -> String {
+        let words = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ");
         let mut name = None;
         wait_for(&format!("{host} has a volume with `{state}`"), LONG_TIMEOUT, || {
             let list = self.run("volume ls").stdout;
-            let found = list
-                .lines()
-                .find(|line| line.split_whitespace().nth(1) == Some(host) && line.contains(state));
+            let found = list.lines().find(|line| {
+                line.split_whitespace().any(|it| it == host) && words(line).contains(state)
+            });
             name = found.and_then(|line| line.split(' ').next()).map(str::to_owned);
             name.is_some()
         });
@@ -80,7 +81,7 @@ impl<'a> App<'a> {
         wait_for("the copy is up to date", LONG_TIMEOUT, || {
             self.cluster.exec("h1", &["grep", word, log]).code == 0
         });
-        self.await_volume("h1", "standby copy from `h2`");
+        self.await_volume("h2", " old ");
     }
 
     fn switch_off_h2(&self) {
@@ -127,7 +128,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     cluster.await_settled("h1", "shop");
     assert_eq!(shop.log(), "one two");
 
-    let replaced = shop.await_volume(&first, "replaced by another copy; deleted in 6 days");
+    let replaced = shop.await_volume(&first, "replaced by another copy in 6 days");
     shop.run(&format!("volume recover -y {replaced}")).success();
     assert_eq!(shop.log(), "one");
     let newer = shop.await_volume(&first, "replaced by another copy");
@@ -187,7 +188,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.append("one");
     shop.await_copy("one");
     shop.switch_off_h2();
-    shop.assert_refused("node rm h2", "muster volume failover h2");
+    shop.assert_refused("host forget --yes h2", "muster volume failover h2");
     shop.run("scale --detach db=0").success();
     shop.run("volume failover -y shop_data").success();
     wait_for("the takeover needs no container", SHORT_TIMEOUT, || {
@@ -199,7 +200,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.run("restart db").success();
     shop.run("scale db=1").success();
     cluster.boot("h2");
-    shop.await_volume("h2", "replaced by a standby copy");
+    shop.await_volume("h2", "left by a failover");
     assert_eq!(shop.log(), "one two");
 
     shop.move_to("h2");
@@ -207,9 +208,9 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.await_copy("three");
     shop.run("volume rm -y --host h1 shop_data").success();
     shop.switch_off_h2();
-    shop.run("node rm --force h2").success();
+    shop.run("host forget --yes --force h2").success();
     let copy = shop.await_volume("h1", "standby copy from a lost host");
-    shop.await_volume("h1", "in use");
+    shop.await_volume("h1", "shop data h1");
     shop.run(&format!("volume recover -y {copy}")).success();
     assert_eq!(shop.log(), "one two three");
 }

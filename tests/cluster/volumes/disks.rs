@@ -262,12 +262,12 @@ fn new_volume_waits_for_the_disk_of_the_others() {
 fn lost_originals_never_empty_their_copies() {
     let cluster = &Cluster::with_images(2, &["busybox:1"]);
     // As Docker leaves it after a boot without the disk.
-    sh(cluster, "h1", "mkdir -p pool/below/data && MUSTER node drain h2").success();
+    sh(cluster, "h1", "mkdir -p pool/below/data && MUSTER host drain h2").success();
     disk(cluster, "h1", "add");
     let below = App::with_folder(cluster, "below", EVERY, "");
     let named =
         App::start(cluster, "named", "data:/data", &format!("volumes: {{data: {{{EVERY}}}}}"));
-    sh(cluster, "h1", "MUSTER node activate h2").success();
+    sh(cluster, "h1", "MUSTER host activate h2").success();
     below.await_copy("h2", "one");
     disk(cluster, "h1", "save");
     below.write("h1", "two");
@@ -311,7 +311,7 @@ fn copy_follows_its_disk_and_takes_over_from_a_missing_one() {
 
     reboot(cluster, "h2", "unplug");
     late.write("h1", "two");
-    await_output(cluster, "h1", "MUSTER node whatif h1", "no usable copy");
+    await_output(cluster, "h1", "MUSTER host whatif h1", "no usable copy");
     assert_eq!(sh(cluster, "h2", "ls -A pool").success(), "");
     disk(cluster, "h2", "plug");
     late.await_copy("h2", "two");

@@ -24,18 +24,18 @@ fn database_returns_to_its_preferred_host_unless_a_user_moves_it() {
     };
     cluster.up("h1", "shop", &file("{name: h3, after: 2s}"), &[]);
     assert_eq!(cluster.host_of("db"), "h3");
-    await_text(&["volume", "ls"], "standby copy from `h3`");
+    await_text(&["volume", "ls", "--json"], "standby copy from `h3`");
 
     cluster.control(&["kill", "h3"]);
     await_text(&["ps"], "moves back to `h3` once that host is healthy (it does not respond)");
     sql(&cluster, &folder, "CREATE TABLE log AS SELECT generate_series(1, 1000) AS n");
-    cluster.muster("h1", &["node", "drain", "h3"]).success();
+    cluster.muster("h1", &["host", "drain", "h3"]).success();
     cluster.boot("h3");
     await_text(&["ps"], "moves back to `h3` once that host is healthy (drained)");
 
     // The move cannot receive the data while a volume of the user has the name that it needs.
     cluster.docker("h3", &["volume", "create", "shop_data.incoming"]);
-    cluster.muster("h1", &["node", "activate", "h3"]).success();
+    cluster.muster("h1", &["host", "activate", "h3"]).success();
     await_text(&["ps"], "the last attempt failed: cannot copy to host `h3`");
     assert_ne!(cluster.host_of("db"), "h3");
     cluster.docker("h3", &["volume", "rm", "shop_data.incoming"]);

@@ -63,7 +63,7 @@ fn upload_keeps_files_sparse_and_warns_about_attributes() {
     let disk = folder.join("data/disk");
     File::create(&disk).unwrap().write_all_at(b"end", 20_000_000_000).unwrap();
     setxattr(&disk, "user.key", b"value", XattrFlags::empty()).unwrap();
-    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let token = cluster.muster("h1", &["access", "invite", "anna"]).success();
     let laptop = |line: &str| cluster.operator(&folder, line);
     laptop(&format!("MUSTER context add lab {}", token.trim())).success();
     for command in ["plan", "up"] {

@@ -50,12 +50,12 @@ fn add_project(cluster: &Cluster, host: &str, app: &str, text: &str) {
 /// Starts apps from `/srv` on the first of two hosts.
 fn setup(images: &[&str], prepare: &str, apps: &[(&str, &str)]) -> Cluster {
     let cluster = Cluster::with_images(2, images);
-    sh(&cluster, "h1", &format!("{prepare} && MUSTER node drain h2")).success();
+    sh(&cluster, "h1", &format!("{prepare} && MUSTER host drain h2")).success();
     for (app, text) in apps {
         add_project(&cluster, "h1", app, text);
         sh(&cluster, "h1", &format!("cd {app} && MUSTER up")).success();
     }
-    sh(&cluster, "h1", "MUSTER node activate h2").success();
+    sh(&cluster, "h1", "MUSTER host activate h2").success();
     cluster
 }
 
@@ -122,7 +122,7 @@ fn shared_folders_move_together_and_are_restored() {
     sh(cluster, "h1", &format!("{mv} --replace")).assert_exit(1, "`/srv/uploads` already exists");
     sh(cluster, "h2", "grep theirs uploads/x && rm uploads/x").success();
 
-    sh(cluster, "h1", "MUSTER node drain --with-volumes h1 && MUSTER node activate h1").success();
+    sh(cluster, "h1", "MUSTER host drain --with-volumes h1 && MUSTER host activate h1").success();
     assert_all(cluster, "h2", "first");
     await_marker(cluster, "h1", "h2");
     sh(
@@ -332,7 +332,7 @@ fn remaining_app_fails_over_with_the_newest_copy_of_a_shared_folder() {
         &format!("{protect} --every 1h --failover auto {CHOICES} --witness {}", nas.display()),
     )
     .success();
-    let predicted = sh(cluster, "h2", "MUSTER node whatif h1");
+    let predicted = sh(cluster, "h2", "MUSTER host whatif h1");
     assert_eq!(predicted.stdout.matches("to `h2`").count(), APPS.len(), "{predicted:?}");
     cluster.control(&["kill", "h1"]);
     assert_all(cluster, "h2", "first");
@@ -423,9 +423,11 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
 
     cluster.control(&["kill", "h2"]);
     wait_for("the host counts as dead", LONG_TIMEOUT, || {
-        sh(cluster, "h1", "MUSTER node rm h2").stderr.contains("`muster volume failover h2`")
+        sh(cluster, "h1", "MUSTER host forget --yes h2")
+            .stderr
+            .contains("`muster volume failover h2`")
     });
-    sh(cluster, "h1", "MUSTER node rm --force h2").assert_exit(0, "after `muster up`");
+    sh(cluster, "h1", "MUSTER host forget --yes --force h2").assert_exit(0, "after `muster up`");
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
         run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
     });
@@ -462,7 +464,7 @@ fn copy_that_two_apps_shared_takes_over_for_the_one_that_is_left() {
         sh(cluster, "h2", "MUSTER exec -p notes -T cache cat /d/x /data/x /own/x").code == 0
     });
     run("h2", "ls gallery/data.old-*/x");
-    let plan = run("h2", "MUSTER node rm --force --dry-run h1");
+    let plan = run("h2", "MUSTER host forget --force --dry-run h1");
     assert!(!plan.contains("notes_own") && !plan.contains("gallery_own"), "{plan}");
 }
 
@@ -551,7 +553,9 @@ fn app_of_a_lost_host_comes_back_from_its_stored_files_and_a_backup() {
     back_up(cluster);
     cluster.control(&["kill", "h1"]);
     wait_for("the host is removed", LONG_TIMEOUT, || {
-        sh(cluster, "h2", "MUSTER nodes | grep -q dead && MUSTER node rm --force h1").code == 0
+        sh(cluster, "h2", "MUSTER host ls | grep -q dead && MUSTER host forget --yes --force h1")
+            .code
+            == 0
     });
     wait_for("the service waits", SHORT_TIMEOUT, || {
         sh(cluster, "h2", "MUSTER ps -p cache").stdout.contains("`muster up` starts over")

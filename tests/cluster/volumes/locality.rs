@@ -247,10 +247,10 @@ fn check_network_volume_is_unpinned(cluster: &Cluster) {
         text.unwrap_or_default().lines().count()
     };
     assert_eq!(n_starts(), 3, "all write into one file");
-    cluster.muster("h2", &["node", "drain", "h1"]).success();
+    cluster.muster("h2", &["host", "drain", "h1"]).success();
     assert_eq!(cluster.spread(&HOSTS[1..], "media").values().sum::<usize>(), 3);
     assert_eq!(n_starts(), 4, "one moved");
-    cluster.muster("h2", &["node", "activate", "h1"]).success();
+    cluster.muster("h2", &["host", "activate", "h1"]).success();
     cluster.muster("h1", &["down", "-p", "media"]).success();
 }
 
@@ -342,7 +342,7 @@ fn anonymous_volumes_outlive_their_container() {
     }
     muster(&["up", "--wait", "--force-recreate"]);
     pages("one two two");
-    let drain = ["node", "drain", "--dry-run", &cluster.host_of("diary")];
+    let drain = ["host", "drain", "--dry-run", &cluster.host_of("diary")];
     let warning = cluster.muster("h1", &drain).stderr;
     assert!(warning.contains("loses the data in its anonymous volumes"), "{warning}");
     muster(&["rm", "-fs"]);

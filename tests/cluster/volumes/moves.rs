@@ -56,15 +56,15 @@ fn database_move_keeps_all_acknowledged_writes() {
     wait_for("the first write", SHORT_TIMEOUT, || folder.join("confirmed").exists());
 
     let [from, to] = cluster.host_and_other("db");
-    cluster.muster("h1", &["node", "drain", &to]).success();
+    cluster.muster("h1", &["host", "drain", &to]).success();
     let refused = cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &to]);
     assert!(refused.stderr.contains("`db` cannot run on host"), "{refused:?}");
     assert_eq!(cluster.host_of("db"), from);
-    cluster.muster("h1", &["node", "activate", &to]).success();
+    cluster.muster("h1", &["host", "activate", &to]).success();
     cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &to]).success();
     assert_eq!(cluster.host_of("db"), to);
     let list = cluster.muster("h1", &["volume", "ls"]).success();
-    assert!(list.contains(&format!("old copy; `{to}` has the current one")), "{list}");
+    assert!(list.contains(&format!("data moved to `{to}`")), "{list}");
 
     let before = confirmed(&folder).len();
     wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > before + 5);
@@ -91,12 +91,12 @@ fn database_move_keeps_all_acknowledged_writes() {
     let refused = cluster.muster("h1", &["volume", "rm", "-y", "shop_data"]);
     assert!(refused.stderr.contains("uses it"), "{refused:?}");
 
-    cluster.muster("h1", &["node", "drain", "--with-volumes", &from]).success();
+    cluster.muster("h1", &["host", "drain", "--with-volumes", &from]).success();
     assert_eq!(cluster.host_of("db"), to);
     assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
 
-    cluster.muster("h1", &["node", "activate", &from]).success();
-    let drain = |option| cluster.muster("h1", &["node", "drain", "--with-volumes", option, &to]);
+    cluster.muster("h1", &["host", "activate", &from]).success();
+    let drain = |option| cluster.muster("h1", &["host", "drain", "--with-volumes", option, &to]);
     drain("--dry-run").assert_exit(1, "has an unused copy of `shop_data`");
     drain("--replace").success();
     assert_eq!(cluster.host_of("db"), from);

@@ -52,14 +52,14 @@ fn check_backup_and_restore(cluster: &Cluster, folder: &Path) {
 
     let lost = cluster.host_of("store");
     muster("down -v");
-    muster(&format!("node drain {lost}"));
+    muster(&format!("host drain {lost}"));
     muster("up");
     assert_ne!(cluster.host_of("store"), lost);
     assert_eq!(in_volume("ls"), "");
     muster("restore -y");
     cluster.await_settled("h1", "shop");
     assert_eq!(in_volume("md5sum bytes file new/link; stat -c %u:%g file"), content);
-    muster(&format!("node activate {lost}"));
+    muster(&format!("host activate {lost}"));
 }
 
 /// Waits until a server outside the cluster listens on a port.

@@ -57,22 +57,26 @@ fn single_writer_never_runs_on_two_hosts() {
     mount(&cluster, "h2", &server);
     cluster.up("h1", "notes", WRITER, &[]);
     let [first, second] = cluster.host_and_other("writer");
-    cluster.muster(&second, &["node", "rm", "--force", &first]).assert_exit(1, "is still writing");
+    cluster
+        .muster(&second, &["host", "forget", "--yes", "--force", &first])
+        .assert_exit(1, "is still writing");
 
     cluster.control(&["stop", &first, "agent", "STOP"]);
     await_reason(&cluster, &second, "notes", "but its agent is not responding");
-    cluster.muster(&second, &["node", "rm", &first]).assert_exit(1, "may still be writing");
+    cluster
+        .muster(&second, &["host", "forget", "--yes", &first])
+        .assert_exit(1, "may still be writing");
     assert_eq!(cluster.ps(&second, "notes").expect("it exists").replicas[0].host, first);
     cluster.control(&["stop", &first, "agent", "CONT"]);
     cluster.await_alive(&second, 2);
 
-    cluster.muster(&second, &["node", "drain", &first]).success();
+    cluster.muster(&second, &["host", "drain", &first]).success();
     await_text(&log, "start\nstop\nstart\n");
-    cluster.muster(&second, &["node", "activate", &first]).success();
+    cluster.muster(&second, &["host", "activate", &first]).success();
 
     cluster.control(&["kill", &second]);
     await_reason(&cluster, &first, "notes", &format!("`muster host forget --force {second}`"));
-    cluster.muster(&first, &["node", "rm", "--force", &second]).success();
+    cluster.muster(&first, &["host", "forget", "--yes", "--force", &second]).success();
     await_text(&log, "start\nstop\nstart\nstart\n");
 }
 

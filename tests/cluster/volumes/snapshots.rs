@@ -52,7 +52,7 @@ fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
     assert!(!refused.stderr.contains("--force h1`"), "{refused:?}");
     let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
     for node in lost {
-        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
+        cluster.muster("h1", &["host", "forget", "--yes", node.id.as_str(), "--force"]).success();
     }
 }
 
@@ -76,7 +76,7 @@ fn new_cluster_restores_data_from_a_lost_one() {
     lose_all_hosts(&cluster, &folder, &["postgres:15", RESTIC]);
     cluster.await_settled("h1", "shop");
     let unasked = cluster.shell("h1", &folder, "MUSTER restore");
-    assert!(unasked.stderr.contains("set aside for 7 days"), "{unasked:?}");
+    assert!(unasked.stderr.contains("kept as a local copy for 7 days"), "{unasked:?}");
     run(&cluster, &folder, "MUSTER restore -y");
     cluster.await_settled("h1", "shop");
     let rows = sql(&cluster, &folder, "SELECT n FROM log");
@@ -374,7 +374,7 @@ fn clusters_that_share_a_repository_keep_their_own_backups() {
     for host in ["h1", "h2"] {
         cluster.load(host, &["busybox:1", RESTIC]);
         let set = "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule --keep-last 1";
-        on(host, &format!("MUSTER init && {set} && MUSTER up"));
+        on(host, &format!("MUSTER cluster init && {set} && MUSTER up"));
         on(host, &format!("MUSTER exec -T store sh -c 'echo {host} >/data/host'"));
     }
     weaken_key(&cluster, &folder, "nas");

@@ -40,7 +40,7 @@ fn await_standby(cluster: &Cluster, from: &str, to: &str) {
     let n_updates = || cluster.output_of(to, "agent").matches("updated a standby copy").count();
     let before = n_updates();
     wait_for("two updates of the copy", LONG_TIMEOUT, || n_updates() >= before + 2);
-    await_output(cluster, to, &format!("MUSTER node whatif {from}"), "after 20 s");
+    await_output(cluster, to, &format!("MUSTER host whatif {from}"), "after 20 s");
 }
 
 fn mount(cluster: &Cluster, host: &str, server: &Path) {
@@ -120,7 +120,7 @@ fn writer_only_stops_without_both_its_peer_and_the_folder() {
         "MUSTER doctor",
         "cannot use the witness: the folder does not exist",
     );
-    await_output(&cluster, &to, &format!("MUSTER node whatif {to}"), "cannot use the witness");
+    await_output(&cluster, &to, &format!("MUSTER host whatif {to}"), "cannot use the witness");
     let runs = |host: &str| !cluster.containers(host, "db").is_empty();
     holds_for(OBSERVATION_PERIOD / 2, || assert!(runs(&from)));
     mount(&cluster, &from, &server);
@@ -187,8 +187,8 @@ fn bucket_with_conditional_writes_decides_a_takeover() {
     set(&format!("{bucket} {ca} --env-file wrong")).assert_exit(1, "SignatureDoesNotMatch");
     set(&format!("{bucket}2 {ca} --env-file keys")).assert_exit(1, "NoSuchBucket");
     set(&format!("{bucket} {ca} --env-file keys")).success();
-    let shown =
-        set(&format!("{bucket} --json")).success() + &run(&cluster, &folder, "MUSTER audit --json");
+    let shown = set(&format!("{bucket} --json")).success()
+        + &run(&cluster, &folder, "MUSTER access audit --json");
     assert!(shown.contains(&bucket) && !shown.contains(SECRET), "{shown}");
 
     let [from, to] = cluster.host_and_other("db");

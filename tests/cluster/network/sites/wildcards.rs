@@ -79,7 +79,8 @@ fn dns_provider_yields_one_certificate_and_keeps_its_credentials() {
         wait_for("the site has a trusted certificate", LONG_TIMEOUT, || {
             fetch_page(&cluster, host, &folder, url) == "app\n 200"
         });
-        seen += &run(host, "MUSTER ingress ls --json && MUSTER events && MUSTER audit").success();
+        seen += &run(host, "MUSTER ingress ls --json && MUSTER events && MUSTER access audit")
+            .success();
         seen.extend(["agent", "inspect"].map(|name| cluster.output_of(host, name)));
         assert_eq!(cluster.docker(host, &["ps", "-aqf", "name=muster-lego"]), "");
     }

@@ -63,7 +63,7 @@ fn new_cluster_gets_all_apps_back_despite_an_interruption() {
     cluster.control(&["up", "1"]);
     cluster.start_agent("h1");
     cluster.load("h1", &IMAGES);
-    sh(cluster, "MUSTER init --name new").success();
+    sh(cluster, "MUSTER cluster init --name new").success();
     set_backups(cluster, "--no-schedule");
     restore_at_another_path(cluster);
     let plan = ["shop", "blog", "node.hostname == h2"];
@@ -206,7 +206,7 @@ fn app_comes_back_stopped_and_only_on_a_mounted_disk() {
     cluster.control(&["up", "1"]);
     cluster.start_agent("h1");
     cluster.load("h1", &IMAGES);
-    sh(cluster, "MUSTER init --name new").success();
+    sh(cluster, "MUSTER cluster init --name new").success();
     set_backups(cluster, "--no-schedule");
     let problem = "was on the disk `/srv/pool`, which is not mounted on host `new`";
     assert_prints(cluster, "MUSTER restore --all", 1, &[problem]);

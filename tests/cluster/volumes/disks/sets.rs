@@ -51,9 +51,10 @@ fn data_of_an_app_is_copied_at_one_moment_and_promoted_by_one_command() {
     wait_for("the copy has rows", LONG_TIMEOUT, || copied(cluster, "h2").is_some());
     let copies = "docker volume ls -q | grep -v folder-data | grep -c standby";
     assert_eq!(sh(cluster, "h2", copies).success(), "1");
-    await_output(cluster, "h2", "MUSTER volume ls | grep standby", "`gallery_rows`");
+    await_output(cluster, "h2", "MUSTER volume ls | grep '^gallery  *rows '", "h2, ");
     sh(cluster, "h2", "MUSTER volume failover -y gallery").assert_exit(1, "is on a failed host");
-    sh(cluster, "h2", "MUSTER node rm h1").assert_exit(1, "`muster host drain --with-volumes h1`");
+    sh(cluster, "h2", "MUSTER host forget --yes h1")
+        .assert_exit(1, "`muster host drain --with-volumes h1`");
 
     cluster.control(&["kill", "h1"]);
     cluster.await_alive("h2", 1);
