@@ -1,12 +1,15 @@
 //! Revision history of an app, and the differences between revisions. Pure.
 
 mod readable;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 pub use self::readable::{differences_for, history_for};
+pub(crate) use self::settings::setting;
+pub use self::settings::{describe, with_short_mounts};
 use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
 use muster_logic::core::Core;
 use muster_logic::state::State;

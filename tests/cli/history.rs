@@ -114,6 +114,9 @@ fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
     assert_eq!(last.revision.deployments[&"web".into()].container.image, "nginx:1.27");
     assert!(last.expected.is_some(), "what was shown is what happens");
     assert_eq!(cluster.run("rollback 9").code, 1);
+    let again = cluster.succeeds("rollback --dry-run");
+    let warning = "warning: this returns to revision 2, which the last rollback replaced";
+    assert!(again.stderr.starts_with(warning), "{again:?}");
 }
 
 #[test]

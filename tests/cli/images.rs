@@ -207,7 +207,7 @@ fn pull_skips_built_images_and_push_uploads_them() {
     let cluster = Cluster::new(PULLED);
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
     let pulled = cluster.succeeds("pull");
-    assert!(pulled.stderr.contains("nginx:1.27: new version (sha256:abababababab)\n"));
+    assert!(pulled.stderr.contains("nginx:1.27: new version\n"));
     assert!(pulled.stderr.ends_with("2 images changed; run `muster up` to use them\n"));
     assert!(cluster.run("pull web").stderr.ends_with("all images are up to date\n"));
     cluster.run("push").assert_exit(1, "has not been built");

@@ -28,7 +28,7 @@ use muster_logic::core::Core;
 use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
 use muster_model::{
-    ContainerSpec, Generation, Hook, HostId, Phase, PreStopHooks, ReplicaId, Resize,
+    ContainerSpec, Generation, Hook, HostId, Phase, PreStopHooks, PullPolicy, ReplicaId, Resize,
 };
 use muster_monitoring::logs::archive::Archive;
 use muster_storage::Storage;
@@ -233,6 +233,21 @@ impl Executor {
         }
     }
 
+    /// Returns true if this host lacks the image of a container, or has to ask the registry anyway.
+    async fn must_pull(&self, container: &ContainerSpec) -> Result<bool, Failure> {
+        let references = match container.image_pin() {
+            Some(pin) => pin.references().collect(),
+            None if container.pull_policy == PullPolicy::Always => return Ok(true),
+            None => vec![container.image.clone()],
+        };
+        for reference in references {
+            if self.engine.image(&reference).await?.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     async fn pull(
         &self,
         containers: Vec<ContainerSpec>,
@@ -259,7 +274,8 @@ impl Executor {
     async fn run(&self, mut run: RunReplica, progress: &Progress) -> Result<(), Failure> {
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
-        progress.report(Phase::Pulling).await;
+        let must_pull = self.must_pull(&run.container).await?;
+        progress.report(if must_pull { Phase::Pulling } else { Phase::Starting }).await;
         run.container.image =
             self.fetch(&run.container, run.image_sources.clone(), progress).await?;
         progress.report(Phase::Starting).await;

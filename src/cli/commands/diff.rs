@@ -7,6 +7,7 @@ use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::Difference;
+use muster_views::history::with_short_mounts;
 
 /// Compare two revisions of an app
 ///
@@ -38,7 +39,7 @@ pub(crate) async fn run(args: DiffArgs, global: ProjectArgs, context: &Context) 
             Column::wrapping("BEFORE"),
             Column::wrapping("AFTER"),
         ];
-        let rows: Vec<_> = all.iter().map(row).collect();
+        let rows: Vec<_> = with_short_mounts(&all).iter().map(row).collect();
         context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     }
     Ok(Outcome::Done)

@@ -23,7 +23,7 @@ use muster_runtime::version::Version;
 /// Checks Docker, ports, the firewall, addresses, kernel settings and limits, disks and DNS on every
 /// host, as well as versions, connections, clocks, certificates and backups. It also tries
 /// connections from containers, and to published ports. Without an agent, it only checks this machine.
-/// Exit code 1 means that there is a problem.
+/// It prints problems and warnings, and with `--verbose` every check. Exit code 1 means that there is a problem.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DoctorArgs {
     /// Folder for the agent's state
@@ -87,13 +87,6 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
     // With a context, this machine is not a host of the cluster.
     let local = (HAS_AGENT && context.remote().is_none()).then_some(&subject);
     let member = status.as_ref().filter(|status| status.cluster.is_some());
-    match (&status, member) {
-        (_, Some(_)) => {}
-        (Some(_), None) => context
-            .printer
-            .say("the agent is not in a cluster, so there are no other hosts to check"),
-        (None, None) => context.printer.say("no agent is running, so other hosts are not checked"),
-    }
     let mut findings = check(local, status.as_ref(), context).await?;
     if args.fix {
         if findings.iter().any(|finding| finding.fixable) {
@@ -107,9 +100,16 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
     if context.json {
         context.printer.json(&findings)?;
     } else {
-        findings::print(&findings, context)?;
+        findings::print(&findings, context.verbose(), context)?;
     }
-    summarize(&findings, context)
+    let tried_containers = findings.iter().any(|finding| finding.check.starts_with("container"));
+    let untested = match (&status, member) {
+        (None, _) => Some("other hosts, because no agent is running"),
+        (Some(_), None) => Some("other hosts, because the agent is not in a cluster"),
+        _ if !tried_containers => Some("connections from containers, because no app is running"),
+        _ => None,
+    };
+    summarize(&findings, untested, context)
 }
 
 /// Checks this machine if it is given, and the cluster if there is an `agent` that belongs to one.
@@ -203,18 +203,19 @@ async fn network(context: &Context) -> CliResult {
             let table = paths::render(&report, printer::stdout_width());
             context.printer.data(&format!("{table}\n"))?;
         }
-        findings::print(&findings, context)?;
+        findings::print(&findings, context.verbose(), context)?;
     }
-    summarize(&findings, context)
+    summarize(&findings, None, context)
 }
 
-/// Reports the number of problems. Returns an error if there are any.
-fn summarize(findings: &[Finding], context: &Context) -> CliResult {
+/// Reports the number of problems, and what was not checked. Returns an error if there are problems.
+fn summarize(findings: &[Finding], untested: Option<&str>, context: &Context) -> CliResult {
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
     let (problems, warnings) = (count(Verdict::Problem), count(Verdict::Warning));
     let all = show::count(findings.len(), "check");
+    let untested = untested.map(|what| format!("; not checked: {what}")).unwrap_or_default();
     let summary = format!(
-        "{all}: {}, {}",
+        "{all}: {}, {}{untested}",
         show::count(problems, "problem"),
         show::count(warnings, "warning")
     );

@@ -9,7 +9,8 @@ use muster_model::AppName;
 
 /// Print events of hosts, apps and replicas
 ///
-/// Every agent keeps the last 1000 events since its start.
+/// Every agent keeps the last 1000 events since its start. `--verbose` adds plans, ids and the steps of starting and
+/// stopping a replica.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EventsArgs {
     /// Continue with new events
@@ -148,10 +149,27 @@ pub(crate) async fn run(args: EventsArgs, context: &Context) -> CliResult {
                 let container = ContainerEvent::from_event(&event);
                 context.printer.json_line(&EventOutput { event: &event, container })?;
             }
-            false => context.printer.data(&format_event(&event))?,
+            false if context.verbose() => context.printer.prose(&format_event(&event))?,
+            false => {
+                if let Some(event) = without_details(event) {
+                    context.printer.prose(&format_event(&event))?;
+                }
+            }
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Removes the id of a revision. Returns `None` for plans, and for steps that another event concludes.
+fn without_details(mut event: ClusterEvent) -> Option<ClusterEvent> {
+    use ClusterEventKind::{PlanMade, ReplicaStarting, ReplicaStopping, RevisionTaken};
+    if event.kind == RevisionTaken
+        && let Some((start, rest)) = event.message.split_once(" (")
+        && let Some((_, command)) = rest.split_once("): ")
+    {
+        event.message = format!("{start}: {command}");
+    }
+    (![PlanMade, ReplicaStarting, ReplicaStopping].contains(&event.kind)).then_some(event)
 }
 
 /// Formats an event: ``2026-11-28T18:55:02Z beta: `shop/web/1` is ready``.

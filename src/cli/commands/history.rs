@@ -7,14 +7,17 @@ use crate::errors::{CliResult, Outcome};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::RevisionView;
-use muster_model::AppName;
+use muster_model::{AppName, Intent};
+use muster_views::history::describe;
 
 /// Maximum number of changes for each revision. `muster diff` shows all.
 const CHANGES_MAX: usize = 4;
+const ID_COLUMN: usize = 1;
 
 /// List the revisions of an app, newest first
 ///
-/// The last ten are kept, and older ones that still run. `muster rollback` restores one of them.
+/// The last ten are kept, and older ones that still run. `muster rollback` restores one of them. `*` marks the
+/// current one, and `--verbose` adds their ids.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HistoryArgs {
     #[command(flatten)]
@@ -30,13 +33,13 @@ pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Contex
         None => load::app_name(&global.merge(args.project))?,
     };
     let all = context.client().history(&app).await?;
-    let columns = [
+    let mut columns = vec![
         Column::new("REVISION"),
-        Column::new("ID").optional(2),
+        Column::new("ID"),
         Column::new("TIME"),
         Column::new("WHO").optional(1),
-        Column::new("HOST"),
-        Column::new("COMMAND"),
+        Column::new("HOST").optional(2),
+        Column::wrapping("COMMAND"),
         Column::wrapping("CHANGES"),
     ];
     if context.json {
@@ -46,7 +49,13 @@ pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Contex
             context.printer.data(&revision.sequence.to_string())?;
         }
     } else {
-        let rows: Vec<_> = all.iter().map(row).collect();
+        let mut rows: Vec<_> = all.iter().map(row).collect();
+        // Both sides of a network partition can use the same number.
+        let is_ambiguous = all.windows(2).any(|pair| pair[0].sequence == pair[1].sequence);
+        if !context.verbose() && !is_ambiguous {
+            columns.remove(ID_COLUMN);
+            rows.iter_mut().for_each(|row| _ = row.remove(ID_COLUMN));
+        }
         context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     }
     for revision in all.iter().filter(|revision| revision.undone.is_some()) {
@@ -58,7 +67,7 @@ pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Contex
             let time = show::time(snapshot.at);
             context
                 .printer
-                .say(&format!("revision {sequence} has a snapshot of its data from {time}"));
+                .say(&format!("revision {sequence} has a local copy of its data from {time}"));
         }
     }
     Ok(Outcome::Done)
@@ -66,9 +75,13 @@ pub(crate) async fn run(args: HistoryArgs, global: ProjectArgs, context: &Contex
 
 fn row(revision: &RevisionView) -> Vec<String> {
     let mark = if revision.counts { " *" } else { "" };
-    let mut changes: Vec<String> =
-        revision.changes.iter().take(CHANGES_MAX).map(ToString::to_string).collect();
-    let more = revision.changes.len().saturating_sub(CHANGES_MAX);
+    let mut changes = match revision.intent {
+        Intent::Run => describe(&revision.changes),
+        Intent::Remove => vec!["removed the app".to_owned()],
+        Intent::RemoveWithVolumes => vec!["removed the app and its volumes".to_owned()],
+    };
+    let more = changes.len().saturating_sub(CHANGES_MAX);
+    changes.truncate(CHANGES_MAX);
     if more > 0 {
         changes.push(format!("{more} more"));
     }
@@ -82,6 +95,6 @@ fn row(revision: &RevisionView) -> Vec<String> {
         show::or_dash(revision.by.as_deref().unwrap_or_default()),
         revision.host.clone(),
         revision.command.clone(),
-        show::or_dash(&changes.join(", ")),
+        show::or_dash(&changes.join("; ")),
     ]
 }

@@ -50,7 +50,7 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> CliResult {
         return Ok(Outcome::Done);
     }
     let columns = ["NAME", "STATUS", "READY", "REVISION"].map(Column::new);
-    context.print_list(&apps, |app| app.app.as_str(), &columns, row)?;
+    context.print_list(&apps, |app| app.app.as_str(), &columns, |app| row(app, context))?;
     for app in &apps {
         warn_of_conflicts(app, context);
     }
@@ -103,12 +103,13 @@ fn print(rows: &[format::Row], format: &Format, context: &Context) -> Result<(),
     context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))
 }
 
-fn row(app: &AppSummary) -> Vec<String> {
+fn row(app: &AppSummary, context: &Context) -> Vec<String> {
+    let id = if context.verbose() { format!(" ({})", app.revision.short()) } else { String::new() };
     vec![
         app.app.to_string(),
         status(app).to_owned(),
         format!("{}/{}", app.ready, app.wanted),
-        format!("{} ({})", app.sequence, app.revision.short()),
+        format!("{}{id}", app.sequence),
     ]
 }
 

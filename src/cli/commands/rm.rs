@@ -19,7 +19,7 @@ pub(crate) struct RmArgs {
     /// Stop the services first
     #[arg(short, long)]
     stop: bool,
-    /// Accepted for compatibility; anonymous volumes are always set aside for 7 days
+    /// Accepted for compatibility; anonymous volumes always become local copies for 7 days
     #[arg(short = 'v', long)]
     volumes: bool,
     /// Print more details

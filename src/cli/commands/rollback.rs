@@ -8,8 +8,11 @@ use crate::deploy::{load, snapshot};
 use crate::errors::{CliResult, Outcome};
 use crate::{Context, args};
 use muster_api::{SubmitRequest, edits};
+use muster_model::SealedRevision;
 
 const PREVIOUS: &str = "previous";
+/// Start of the command in the revision of a rollback.
+const COMMAND: &str = "rollback to";
 
 /// Restore an older revision of an app
 ///
@@ -23,7 +26,8 @@ pub(crate) struct RollbackArgs {
     /// Number in `muster history`, or the start of its id
     #[arg(value_name = "REV", default_value = PREVIOUS, hide_default_value = true)]
     revision: String,
-    /// Also restore the snapshot of its data, and set the newer data aside. Without REV, uses the newest snapshot
+    /// Also put back the local copy that `up --snapshot` made, and keep the newer data as another one. Without REV, uses
+    /// the newest such copy
     #[arg(long)]
     with_data: bool,
     /// Do not ask before data is replaced
@@ -57,18 +61,29 @@ pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Conte
         false => (client.revision_at(&app, &args.revision).await?, None),
     };
     let with_data = if args.with_data { " with data" } else { "" };
-    let command = format!("rollback to {}{with_data}", old.sequence);
+    let command = format!("{COMMAND} {}{with_data}", old.sequence);
     let mut revision = load::with_origin(load::edit_revision(&old)?, &command);
     edits::start_all(&mut revision);
     let revision = revision.into();
     let preview = client.plan(&revision, true).await?;
     if data.is_none() && snapshot::find(&app, Some(old.id()), &client).await.is_ok() {
         context.printer.warn(&format!(
-            "the data stays as it is; to restore its snapshot too, run `muster rollback --with-data {}`",
+            "the data stays as it is; to restore its local copy too, run `muster rollback --with-data {}`",
+            old.sequence
+        ));
+    }
+    if args.revision == PREVIOUS
+        && !args.with_data
+        && undoes_rollback(&client.revision(&app).await?, &old)
+    {
+        context.printer.warn(&format!(
+            "this returns to revision {}, which the last rollback replaced; to go further back, give a number from \
+             `muster history`",
             old.sequence
         ));
     }
     if args.dry_run {
+        context.printer.say(&format!("would roll back app `{app}` to revision {}", old.sequence));
         submit::print_plan(&preview, context)?;
         data.inspect(|data| snapshot::show_restore(data, context));
         return Ok(Outcome::Done);
@@ -86,4 +101,9 @@ pub(crate) async fn run(args: RollbackArgs, global: ProjectArgs, context: &Conte
     }
     submit::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)
+}
+
+/// Returns true if the current revision is a rollback from `old`.
+fn undoes_rollback(current: &SealedRevision, old: &SealedRevision) -> bool {
+    current.origin.command.starts_with(COMMAND) && current.sequence == old.sequence + 1
 }

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::failures::status_hint;
 use super::follow::{Goal, Until, await_revision, follow};
+use super::stored::report_copies;
 use crate::Context;
 use crate::compose_cli::drop_in::Dialect;
 use crate::errors::{CliError, CliResult, ErrorMessage, Kind, Outcome};
@@ -185,7 +186,7 @@ pub(crate) async fn apply_until(
     Ok(ApplyOutput { submitted, app: detail, elapsed: start.elapsed() })
 }
 
-/// Submits a revision, and reports where it is stored. The agent may not have it yet.
+/// Submits a revision. The agent may not have it yet.
 ///
 /// # Errors
 ///
@@ -201,24 +202,11 @@ pub(crate) async fn submit(
     let submitted = explained(&context.printer, what, client.submit(request)).await?;
     context.set_interrupt_hint(hint);
     if submitted.changed {
-        report_stored(&submitted, context);
+        let Submitted { revision, sequence, stored, alive, .. } = &submitted;
+        context.printer.detail(&format!("created revision {sequence} ({})", revision.short()));
+        report_copies(*stored, *alive, context);
     }
     Ok(submitted)
-}
-
-fn report_stored(submitted: &Submitted, context: &Context) {
-    let Submitted { revision, sequence, stored, alive, .. } = submitted;
-    let hosts = if *alive == 1 { "host" } else { "hosts" };
-    context.printer.say(&format!(
-        "revision {sequence} ({}) is stored on {stored} of {alive} {hosts}",
-        revision.short()
-    ));
-    if *stored < 2.min(*alive) {
-        context.printer.warn(
-            "only this host has stored the change; it is lost if the disk fails before another \
-             host has a copy",
-        );
-    }
 }
 
 /// Reports the result, and prints it as JSON with `--json`.
@@ -239,7 +227,8 @@ pub(crate) fn report(applied: &ApplyOutput, app: &str, context: &Context) {
     let time = show::elapsed(applied.elapsed);
     if applied.submitted.changed {
         context.printer.say("");
-        context.printer.say_lines(&show::services(&detail.services, printer::stderr_width()));
+        let table = if context.verbose() { show::services } else { show::service_summary };
+        context.printer.say_lines(&table(&detail.services, printer::stderr_width()));
         context.printer.say("");
         context.printer.say(&format!("app `{app}` is up after {time}"));
     } else {

@@ -157,9 +157,15 @@ fn describe_state(
     }
     let first = left.first_key_value().map(|(step, those)| (*step, those[0], those.len()));
     let now = first.map(|(step, replica, n)| step.describe(replica, n));
-    let update = rollout.map(|rollout| describe_update(rollout, now.is_none()));
+    // New replicas serve, even if old ones are still stopping or the update is being monitored.
+    let is_updated = all
+        && first.is_none_or(|(step, ..)| step == Blocker::Leaving)
+        && rollout.is_some_and(|it| it.stage == Stage::Rolling && it.updated == it.total);
+    let update =
+        rollout.map(|it| if is_updated { "updated".to_owned() } else { describe_update(it) });
     let message = match (update, now) {
         (Some(update), Some(now)) => format!("{update}, {now}"),
+        (Some(update), None) if is_updated => format!("{update}, watching for crashes"),
         (Some(update), None) => update,
         (None, Some(now)) => now,
         (None, None) if !all => "waiting".to_owned(),
@@ -177,7 +183,7 @@ fn describe_state(
     };
     let is_bad = first.is_some_and(|(step, ..)| step.is_failure())
         || rollout.is_some_and(|rollout| is_rolled_back(rollout.stage));
-    let mark = match (is_bad, first.is_some() || rollout.is_some() || !all) {
+    let mark = match (is_bad, !is_updated && (first.is_some() || rollout.is_some() || !all)) {
         (true, _) => Status::Failed,
         (false, true) => Status::InProgress,
         (false, false) => Status::Succeeded,
@@ -262,16 +268,12 @@ impl Blocker {
     }
 }
 
-/// Describes an update. `is_idle` means that nothing is changing.
-fn describe_update(rollout: &RolloutView, is_idle: bool) -> String {
+fn describe_update(rollout: &RolloutView) -> String {
     let RolloutView { stage, from: _, updated, total, failed: _, reason, failed_container: _ } =
         rollout;
     let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     match stage {
-        Stage::Rolling if is_idle && updated == total => {
-            format!("rolling {updated}/{total}, monitoring")
-        }
-        Stage::Rolling => format!("rolling {updated}/{total}"),
+        Stage::Rolling => format!("updating {updated}/{total}"),
         Stage::Canary => format!("canary {updated}/{total}"),
         Stage::Paused => format!("paused at {updated}/{total}{why}"),
         Stage::RollingBack => format!("rolling back{why}"),
@@ -380,11 +382,13 @@ mod tests {
         let runs = |index| replica(index, Some(Phase::Running));
         let rolling = |updated| Some((Stage::Rolling, updated, ""));
         let mixed = [runs(1), with_health(2, Health::Starting), old_replica(2), old_replica(3)];
-        check(&mixed, rolling(2), Status::InProgress, "rolling 2/3, waiting for health checks");
+        check(&mixed, rolling(2), Status::InProgress, "updating 2/3, waiting for health checks");
         let one_new = [runs(1), old_replica(2), old_replica(3)];
-        check(&one_new, rolling(1), Status::InProgress, "rolling 1/3, 2 old to remove");
+        check(&one_new, rolling(1), Status::InProgress, "updating 1/3, 2 old to remove");
         let all = [runs(1), runs(2), runs(3)];
-        check(&all, rolling(3), Status::InProgress, "rolling 3/3, monitoring");
+        check(&all, rolling(3), Status::Succeeded, "updated, watching for crashes");
+        let with_old = [runs(1), runs(2), runs(3), old_replica(3)];
+        check(&with_old, rolling(3), Status::Succeeded, "updated, 1 old to remove");
         let back = Some((Stage::RolledBack, 0, "`web/1` exited with code 1"));
         check(&all, back, Status::Failed, "rolled back: `web/1` exited with code 1");
         check(&all, Some((Stage::Paused, 1, "")), Status::Failed, "paused at 1/3");

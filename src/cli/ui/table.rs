@@ -132,7 +132,7 @@ fn stacked(columns: &[Cells], width: usize) -> String {
     let block = |row: usize| {
         let filled = columns.iter().filter(|column| !column.texts[row].is_empty());
         let lines = filled.flat_map(|Cells { texts, .. }| {
-            wrap::lines(&(padded(&texts[0], indent) + &texts[row]), indent, width)
+            wrap::lines(&(padded(&texts[0], indent) + texts[row].trim_end()), indent, width)
         });
         lines.collect::<Vec<_>>().join("\n")
     };
@@ -184,6 +184,9 @@ mod tests {
     }
 
     proptest! {
+        // Saved cases would go to a folder in `src`, which Cargo takes for a crate.
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+
         #[test]
         fn any_table_fits_and_splits_no_word(
             kinds in prop::collection::vec((any::<bool>(), 0..3_u8), 6),

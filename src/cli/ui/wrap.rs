@@ -98,6 +98,9 @@ mod tests {
     }
 
     proptest! {
+        // Saved cases would go to a folder in `src`, which Cargo takes for a crate.
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+
         #[test]
         fn wrapping_keeps_all_words_and_only_single_ones_overflow(
             text in "(error: |  hint: )?([a-z`é漢]{1,15} {1,2}){0,20}[a-z]",

@@ -65,9 +65,7 @@ impl Watcher {
             return Vec::new();
         }
         let mut events = Vec::new();
-        if before.is_none_or(|(_, membership)| membership != stamp.1) {
-            self.diff_hosts(core, &mut events);
-        }
+        self.diff_hosts(core, &mut events);
         if before.is_none_or(|(state, _)| state != stamp.0) {
             self.diff_revisions(core, &mut events);
             self.diff_records(core, &mut events);
@@ -92,7 +90,12 @@ impl Watcher {
     }
 
     fn diff_hosts(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
-        let members = core.membership().members().iter();
+        // A new member is reported once its name has arrived.
+        let is_known = |host: &HostId| {
+            self.hosts.contains_key(host)
+                || core.state().facts_of(host).any(|(key, _)| *key == RecordKey::Host)
+        };
+        let members = core.membership().members().iter().filter(|(host, _)| is_known(host));
         let now: BTreeMap<HostId, (Liveness, bool)> =
             members.map(|(host, member)| (host.clone(), (member.liveness, member.gone))).collect();
         for (host, (liveness, gone)) in &now {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::history::differences;
+use crate::history::{differences, setting};
 use muster_api::Difference;
 use muster_logic::state::State;
 use muster_model::{Assignment, RevisionId, SealedRevision};
@@ -33,8 +33,9 @@ impl<'a> Causes<'a> {
         let own = all
             .iter()
             .filter(|difference| difference.service.as_ref() == Some(&then.replica.service));
-        let keys: Vec<&str> =
-            own.map(|difference| difference.key.as_str()).filter(|key| !key.is_empty()).collect();
+        let mut keys: Vec<&str> =
+            own.map(|difference| setting(&difference.key)).filter(|key| !key.is_empty()).collect();
+        keys.dedup();
         // The cause may be the network, a volume, or a service that shares its network.
         name_changed(&keys).unwrap_or_else(|| "its spec changed".to_owned())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::causes::name_changed;
 use super::change_without_host;
-use crate::history::differences;
+use crate::history::{differences, setting};
 use crate::ingress::configured;
 use muster_api::{Action, Change};
 use muster_model::{PublishedPort, Revision, SealedRevision, ServiceName};
@@ -114,11 +114,13 @@ pub(super) fn others(old: &SealedRevision, new: &SealedRevision) -> Option<Chang
     // The jobs of one-off runs come and go by themselves.
     let all = differences(Some(old), new).into_iter();
     let keys = all.filter_map(|it| match it.service {
-        Some(service) => {
-            new.deployments.contains_key(&service).then(|| format!("{service}.{}", it.key))
-        }
+        Some(service) => new
+            .deployments
+            .contains_key(&service)
+            .then(|| format!("{service}.{}", setting(&it.key))),
         None => (!it.key.starts_with("jobs.")).then_some(it.key),
     });
-    let keys = Vec::from_iter(keys);
+    let mut keys = Vec::from_iter(keys);
+    keys.dedup();
     Some(change_without_host(Action::Replace, "settings".to_owned(), &name_changed(&keys)?))
 }

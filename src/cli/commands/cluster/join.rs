@@ -37,7 +37,7 @@ pub(crate) async fn run(args: JoinArgs, context: &Context) -> CliResult {
     };
     context.set_interrupt_hint("the agent may have joined; check with `muster host ls`");
     let status = context.client().join(&request).await?;
-    init::report_membership(&status, "joined", context)?;
+    init::report_membership(&status, "joined the cluster", context)?;
     Ok(Outcome::Done)
 }
 

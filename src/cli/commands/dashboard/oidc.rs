@@ -73,7 +73,7 @@ pub(super) async fn allow(request: &AllowAccount, context: &Context) -> CliResul
         return context.finish_with_json(&allowed);
     }
     let (name, role) = (&allowed.account.name, role(&allowed.account));
-    let message = format!("the account signs in as `{name}` with the role {role}; stored");
+    let message = format!("the account signs in as `{name}` with the role {role}");
     let outcome = stored::finish(allowed.stored, &message, context);
     if allowed.account.role == Some(Role::Member) {
         super::explain_members(name, context);

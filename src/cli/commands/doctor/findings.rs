@@ -1,65 +1,56 @@
-//! Prints the findings of `muster doctor` as a table.
+//! Prints the findings of `muster doctor`.
 
 use std::collections::BTreeSet;
 
 use crate::Context;
 use crate::errors::CliError;
 use crate::ui::printer::{self, Paint};
-use crate::ui::show;
-use crate::ui::show::Column;
+use crate::ui::{show, wrap};
 use muster_doctor::{Finding, Verdict};
 
-/// Maximum number of rows for a check that has passed on several hosts with different texts.
-const PASSED_MAX: usize = 6;
+/// Width of the column with the verdict.
+const VERDICT_WIDTH: usize = 9;
+/// Verdicts in the order in which they are printed.
+const VERDICTS: [Verdict; 3] = [Verdict::Problem, Verdict::Warning, Verdict::Ok];
 
 /// A finding with all hosts that have it.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     finding: Finding,
-    hosts: Vec<String>,
+    hosts: BTreeSet<String>,
 }
 
-/// Prints findings. If they are from several hosts, equal ones share a row.
-pub(crate) fn print(findings: &[Finding], context: &Context) -> Result<(), CliError> {
-    let hosts: BTreeSet<_> = findings.iter().filter_map(|finding| finding.host.as_ref()).collect();
-    let has_hosts = hosts.len() > 1;
-    let rows = match has_hosts {
-        true => group_by_check(findings),
-        false => findings
-            .iter()
-            .map(|finding| Row { finding: finding.clone(), hosts: Vec::new() })
-            .collect(),
-    };
-    let mut cells = Vec::new();
-    for Row { finding, hosts: own } in rows {
-        if context.quiet() && finding.verdict == Verdict::Ok {
-            continue;
-        }
-        let own = if own.len() == hosts.len() {
-            "all".to_owned()
-        } else {
-            show::or_dash(&own.join(", "))
+/// Prints problems, then warnings, and with `with_passed` then the other checks. Equal findings of several hosts are
+/// printed once.
+pub(crate) fn print(
+    findings: &[Finding],
+    with_passed: bool,
+    context: &Context,
+) -> Result<(), CliError> {
+    let width = printer::stdout_width().map_or(usize::MAX, usize::from);
+    render(findings, with_passed, width).iter().try_for_each(|line| context.printer.data(line))
+}
+
+fn render(findings: &[Finding], with_passed: bool, width: usize) -> Vec<String> {
+    let all_hosts: BTreeSet<_> = findings.iter().filter_map(|one| one.host.as_ref()).collect();
+    let mut rows = group_by_check(findings);
+    rows.retain(|row| with_passed || row.finding.verdict != Verdict::Ok);
+    rows.sort_by_key(|row| VERDICTS.iter().position(|verdict| *verdict == row.finding.verdict));
+    let mut lines = Vec::new();
+    for Row { finding: Finding { verdict, check, found, remedy, .. }, hosts } in rows {
+        let on = match hosts.len() {
+            n_hosts if n_hosts == 0 || all_hosts.len() == 1 => String::new(),
+            n_hosts if n_hosts == all_hosts.len() => " on all hosts".to_owned(),
+            _ => format!(" on {}", show::list(hosts)),
         };
-        cells.push(vec![verdict(finding.verdict).0.to_owned(), finding.check, own, finding.found]);
-        if let Some(remedy) = finding.remedy {
-            let hint = format!("hint: {remedy}");
-            cells.push(vec![String::new(), String::new(), String::new(), hint]);
+        let text = format!("{:VERDICT_WIDTH$}{check}{on}: {found}", label(verdict).0);
+        let hint = remedy.map(|remedy| format!("{:VERDICT_WIDTH$}hint: {remedy}", ""));
+        for text in [text].into_iter().chain(hint) {
+            let wrapped = wrap::lines(&printer::line(&text), VERDICT_WIDTH, width).join("\n");
+            lines.push(show::paint_first_word(&wrapped, &[label(verdict)]));
         }
     }
-    let mut columns = vec![
-        Column::new("VERDICT"),
-        Column::new("CHECK"),
-        Column::wrapping("HOSTS"),
-        Column::wrapping("FOUND"),
-    ];
-    if !has_hosts {
-        columns.remove(2);
-        cells.iter_mut().for_each(|row| _ = row.remove(2));
-    }
-    let text = show::table(&columns, &cells, printer::stdout_width());
-    let words = [Verdict::Ok, Verdict::Warning, Verdict::Problem].map(verdict);
-    let lines: Vec<_> = text.lines().map(|line| show::paint_first_word(line, &words)).collect();
-    context.printer.data(&lines.join("\n"))
+    lines
 }
 
 /// Groups findings by check, in the order in which the checks first appear.
@@ -77,23 +68,10 @@ fn group_by_check(findings: &[Finding]) -> Vec<Row> {
             None => rows.push(Row { finding, hosts: hosts.collect() }),
         }
     }
-    checks.into_iter().flat_map(summarize).collect()
+    checks.into_iter().flatten().collect()
 }
 
-/// Replaces the rows of a check that have passed with one, if there are many.
-fn summarize(mut rows: Vec<Row>) -> Vec<Row> {
-    let has_passed = |row: &Row| row.finding.verdict == Verdict::Ok;
-    if rows.iter().filter(|row| has_passed(row)).count() > PASSED_MAX {
-        let passed: Vec<Row> = rows.extract_if(.., |row| has_passed(row)).collect();
-        let found = format!("{} checks passed; `--json` lists them", passed.len());
-        let finding = Finding::ok(&passed[0].finding.check, found);
-        rows.insert(0, Row { finding, hosts: Vec::new() });
-    }
-    rows.iter_mut().for_each(|row| row.hosts.sort());
-    rows
-}
-
-fn verdict(verdict: Verdict) -> (&'static str, Paint) {
+fn label(verdict: Verdict) -> (&'static str, Paint) {
     match verdict {
         Verdict::Ok => ("ok", Paint::Green),
         Verdict::Warning => ("warning", Paint::Yellow),
@@ -106,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fifty_hosts_fit_on_a_screen_and_no_problem_is_hidden() {
+    fn problems_come_first_and_passed_checks_only_on_request() {
         let of_host = |n: u32| {
             let disk = match n {
                 7 => Finding::problem("disk", "1 MiB free", "free some space"),
@@ -114,10 +92,13 @@ mod tests {
             };
             [Finding::ok("docker", "Docker 28"), disk].map(|finding| finding.on(&format!("h{n}")))
         };
-        let rows = group_by_check(&(1..=50).flat_map(of_host).collect::<Vec<_>>());
-        let rows: Vec<_> =
-            rows.iter().map(|row| (row.finding.found.as_str(), row.hosts.len())).collect();
-        let passed = "49 checks passed; `--json` lists them";
-        assert_eq!(rows, [("Docker 28", 50), (passed, 0), ("1 MiB free", 1)]);
+        let findings: Vec<_> = (1..=50).flat_map(of_host).collect();
+        let problem = Paint::Red.on("problem") + "  disk on h7: 1 MiB free";
+        let expected = [problem.as_str(), "         hint: free some space"];
+        assert_eq!(render(&findings, false, 80), expected);
+        let all = render(&findings, true, 80);
+        assert_eq!(all[..2], expected);
+        assert_eq!(all[2], Paint::Green.on("ok") + "       docker on all hosts: Docker 28");
+        assert_eq!(all.len(), 2 + 1 + 49);
     }
 }

@@ -12,7 +12,8 @@ use muster_runtime::version::Version;
 
 /// List the hosts of the cluster
 ///
-/// CPU and MEMORY are what replicas reserve. PATH shows whether the connection from this host is direct or relayed.
+/// Services reserve CPU and memory with `deploy.resources.reservations`; `--usage` shows what is in use. PATH shows
+/// whether the connection from this host is direct or relayed.
 /// MUSTER is the version and commit of the agent. Columns that do not fit the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {
@@ -43,8 +44,8 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> CliResult {
         Column::wrapping("STATUS"),
         Column::new("ADDRESS"),
         Column::new("REPLICAS"),
-        Column::new("CPU"),
-        Column::new("MEMORY"),
+        Column::new("RESERVED CPU").optional(1),
+        Column::new("RESERVED MEMORY").optional(1),
         Column::new("PLATFORM").optional(1),
         Column::new("DOCKER").optional(2),
         Column::new("MUSTER").optional(3),

@@ -8,7 +8,7 @@ use crate::ui::show;
 use crate::ui::show::Column;
 use crate::{Context, args};
 use muster_api::{CertificateOrigin, SiteView, WebAddressesView};
-use muster_logic::ingress::certificates::expires_soon;
+use muster_logic::ingress::certificates::{Scope, expires_soon};
 use muster_model::WallSeconds;
 
 pub(super) async fn run(format: &Format, context: &Context) -> CliResult {
@@ -70,8 +70,23 @@ fn row(site: &SiteView) -> Vec<String> {
         site.app.to_string(),
         site.service.to_string(),
         origin(site),
-        site.expires.map_or_else(|| "-".to_owned(), show::time),
+        expiry(site),
     ]
+}
+
+/// Returns when a certificate expires, unless the cluster renews it in time.
+fn expiry(site: &SiteView) -> String {
+    let is_managed = matches!(site.certificate, CertificateOrigin::Local | CertificateOrigin::Acme);
+    match site.expires {
+        None => "-".to_owned(),
+        Some(_) if is_managed && site.problem.is_none() => "renews itself".to_owned(),
+        Some(expires) => show::time(expires),
+    }
+}
+
+/// Returns true for names such as `nas.lan`, for which no public CA issues certificates.
+fn is_local_name(name: &str) -> bool {
+    !name.contains('.') || Scope::local().covers(name)
 }
 
 fn fields(site: &SiteView) -> format::Row {
@@ -120,23 +135,38 @@ fn report_state(all: &WebAddressesView, context: &Context) {
             false => printer.say(&format!("added certificate: `{name}`, expires at {expires}")),
         }
     }
-    match &all.acme {
-        Some(acme) => {
-            let directory = acme.directory.as_deref().unwrap_or_default();
-            printer.say(&format!("certificates are ordered from `{directory}`"));
-            if let Some(provider) = &acme.dns_provider {
-                printer.say(&format!("DNS provider: `{provider}`"));
-            }
-            if !acme.wildcards.is_empty() {
-                printer.say(&format!("wildcards: {}", show::quoted_list(&acme.wildcards)));
-            }
+    if let Some(acme) = &all.acme {
+        let directory = acme.directory.as_deref().unwrap_or_default();
+        printer.say(&format!("certificates are ordered from `{directory}`"));
+        if let Some(provider) = &acme.dns_provider {
+            printer.say(&format!("DNS provider: `{provider}`"));
         }
-        None if all.sites.iter().any(|site| site.certificate == CertificateOrigin::Local) => {
-            printer.say(
-                "for certificates that all browsers trust, run `muster ingress set --email \
-                 you@example.org`",
-            );
+        if !acme.wildcards.is_empty() {
+            printer.say(&format!("wildcards: {}", show::quoted_list(&acme.wildcards)));
         }
-        None => {}
+    }
+    let untrusted = || all.sites.iter().filter(|site| site.certificate == CertificateOrigin::Local);
+    if untrusted().any(|site| is_local_name(&site.host)) {
+        printer.say(
+            "to trust the certificates of local names, install the cluster's CA on your devices: `muster \
+             ingress ca > ca.crt`",
+        );
+    }
+    if all.acme.is_none() && untrusted().any(|site| !is_local_name(&site.host)) {
+        printer.say(
+            "for certificates that all browsers trust, run `muster ingress set --email \
+             you@example.org`",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_that_public_cas_refuse_are_local() {
+        assert_eq!(["git.lan", "nas", "192.168.1.9"].map(is_local_name), [true; 3]);
+        assert_eq!(["example.org", "lan.example.org"].map(is_local_name), [false; 2]);
     }
 }

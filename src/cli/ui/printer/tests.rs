@@ -48,6 +48,9 @@ fn replica(text: &str) -> ReplicaView {
 }
 
 proptest! {
+    // Saved cases would go to a folder in `src`, which Cargo takes for a crate.
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+
     #[test]
     fn table_has_one_line_per_row(text in texts(), other in texts()) {
         let columns = [Column::new("NAME"), Column::wrapping("STATUS")];
