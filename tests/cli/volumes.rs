@@ -10,14 +10,58 @@ const FILE: &str =
 #[test]
 fn volumes_are_listed_with_their_apps() {
     let cluster = Cluster::new(FILE);
+    cluster.succeeds("up -d");
     let table = "\
-VOLUME      HOST    SIZE   APPS   STATE
-shop_data   alpha   5MB    shop   in use
-shop_old    alpha   5MB    -      unused
+APP    VOLUME   HOST    SIZE   STANDBY COPY   BACKUP
+shop   data     alpha   5MB    none           none
+
+OTHER VOLUME   HOST    SIZE   STATE
+shop_old       alpha   5MB    unused
 ";
     check(&cluster.run("volume ls"), 0, table, "");
     check(&cluster.run("volume ls -q"), 0, "shop_data\nshop_old\n", "");
     assert_eq!(cluster.json("volume ls --json")["hosts"][0]["volumes"][1]["size"], 5_000_000);
+}
+
+#[test]
+fn volume_is_found_by_the_name_in_its_file() {
+    let cluster = Cluster::new(FILE);
+    cluster.succeeds("up -d");
+    cluster.run("volume rm -y data").assert_exit(1, "`shop_data` stays on host `alpha`");
+    cluster.run("-p blog volume rm -y data").assert_exit(1, "no host has volume `data`");
+    assert_eq!(cluster.json("volume failover --dry-run --json data")["volume"], "shop_data");
+}
+
+#[test]
+fn failover_and_recover_refuse_each_other_but_promote_does_both() {
+    let (cluster, copy) = (Cluster::new(FILE), "shop_data.old-20260621-143000");
+    let hint = format!("`muster volume recover {copy}`");
+    cluster.run(&format!("volume failover -y {copy}")).assert_exit(1, &hint);
+    cluster.run("volume recover -y shop_data").assert_exit(1, "`muster volume failover shop_data`");
+    assert!(!cluster.agent.state().is_promoted);
+    for (command, name, source) in
+        [("failover", "shop_data", "with the copy from"), ("recover", copy, "with the local copy")]
+    {
+        let plan = cluster.succeeds(&format!("volume {command} --dry-run {name}")).stdout;
+        assert!(plan.contains(source), "{plan}");
+        assert_eq!(cluster.succeeds(&format!("volume promote --dry-run {name}")).stdout, plan);
+    }
+}
+
+#[test]
+fn include_and_exclude_leave_standby_copies_on_or_off() {
+    for (command, is_off, copies) in [("include", true, Some(0)), ("exclude", false, None)] {
+        let cluster = Cluster::new(FILE);
+        let plan = ProtectionPlan { changed: is_off, ..ProtectionPlan::default() };
+        cluster.agent.state().protection_plans = vec![plan];
+        cluster.succeeds(&format!("volume {command} -y /srv/a /srv/b/"));
+        let request = cluster.agent.state().protected.pop().unwrap().change;
+        let choices = ["/srv/a", "/srv/b"].map(|path| (path.to_owned(), command == "include"));
+        assert_eq!(
+            (request.dry_run, request.copies, request.choices),
+            (false, copies, choices.into())
+        );
+    }
 }
 
 #[test]
@@ -31,6 +75,7 @@ fn only_unused_volumes_are_removed() {
     let why = "error: no host has volume `other`\n  hint: run `muster volume ls` to see all \
                volumes\n";
     check(&none, 1, "", why);
+    check(&cluster.run("volume rm -q --dry-run shop_old"), 0, "alpha: shop_old (5MB)\n", "");
     check(&cluster.run("volume rm -qy shop_old"), 0, "alpha: shop_old (5MB)\n", "");
     check(&cluster.run("volume prune -qy"), 0, "alpha: shop_old (5MB)\n", "");
 }
@@ -89,19 +134,15 @@ fn databases_are_listed_with_their_state_and_reason() {
         database("c", DatabaseState::Behind, Some("`beta` is silent")),
         database("d", DatabaseState::Declined, Some("`fsync` is off")),
     ];
-    let table = "
+    let notes = "
 
-DATABASE   HOST    STANDBY   STATE
-shop/a     alpha   beta      in sync
-shop/b     alpha   beta      catching up
-shop/c     alpha   -         behind
-shop/d     alpha   -         declined
-
+the copy of `shop/a` on `beta` is in sync
+the copy of `shop/b` on `beta` is catching up
 the copy of `shop/c` is behind: `beta` is silent
 `sync` is declined for `shop/d`: `fsync` is off
 ";
     let listed = cluster.succeeds("volume ls");
-    assert!(listed.stdout.ends_with(table), "{listed:?}");
+    assert!(listed.stdout.contains(notes), "{listed:?}");
     check(&cluster.run("volume ls -q"), 0, "shop_data\nshop_old\n", "");
     let declined = &cluster.json("volume ls --json")["databases"][3];
     assert_eq!([&declined["state"], &declined["reason"]], ["declined", "`fsync` is off"]);

@@ -8,9 +8,11 @@ mod set;
 
 use std::time::{Duration, Instant};
 
+use crate::commands::volume::names::DataNames;
 use crate::deploy::follow::POLL_INTERVAL;
 use crate::deploy::stored;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::Column;
 use crate::ui::slow::explained;
@@ -26,7 +28,7 @@ pub(crate) use progress::with_progress;
 
 /// Time that services get to be ready again after a backup has paused or stopped them.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
-/// Number of digits of a snapshot's id that are shown.
+/// Number of digits of a backup's id that are shown.
 const SHORT_ID_LEN: usize = 8;
 
 /// Back up all apps with their data
@@ -56,7 +58,10 @@ enum BackupCommand {
     Check(check::CheckArgs),
     /// Turn scheduled backups off and remove the settings; existing backups are kept
     #[command(alias = "rm")]
-    Off,
+    Off {
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
 }
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
@@ -65,12 +70,19 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> CliResult {
         BackupCommand::Run { apps } => back_up(apps, context).await,
         BackupCommand::Ls(args) => ls::run(args, context).await,
         BackupCommand::Check(args) => check::run(args, context).await,
-        BackupCommand::Off => {
-            let changed = context.client().unset_backups().await?;
-            let message = "the backup settings were removed; the repository is kept";
-            stored::finish(changed, message, context)
-        }
+        BackupCommand::Off { dry_run } => turn_off(dry_run, context).await,
     }
+}
+
+async fn turn_off(dry_run: DryRun, context: &Context) -> CliResult {
+    if !dry_run.is_set() {
+        let changed = context.client().unset_backups().await?;
+        let message = "the backup settings were removed; the repository is kept";
+        return stored::finish(changed, message, context);
+    }
+    let settings = context.client().volume_backups().await?.settings;
+    let change = settings.map(|it| format!("turn off the backups to `{}`", it.repository));
+    dry_run::finish(change.as_slice(), context)
 }
 
 async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
@@ -83,7 +95,7 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> CliResult {
     if context.json {
         context.printer.json(&done)?;
     } else {
-        report_result(&done, context)?;
+        report_result(&done, &DataNames::load(&client).await, context)?;
     }
     // The backup is complete even if the list cannot be read.
     let mut snapshots = client.snapshots().await.unwrap_or_default();
@@ -125,13 +137,14 @@ async fn await_restarts(
     Ok(())
 }
 
-fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
-    let columns = ["VOLUME", "HOST", "SIZE", "NEW", "SNAPSHOT"].map(Column::new);
+fn report_result(done: &BackedUp, names: &DataNames, context: &Context) -> Result<(), CliError> {
+    let columns = ["APP", "VOLUME", "HOST", "SIZE", "NEW", "ID"].map(Column::new);
     let saved = |volume: &&SavedVolume| volume.failure.is_none();
     let rows = done.hosts.iter().flat_map(|host| {
         host.volumes.iter().filter(saved).map(|volume| {
             vec![
-                show::backed_up_volume(&volume.volume, &volume.apps),
+                show::or_dash(&show::list(&volume.apps)),
+                names.in_backup(&volume.volume, &volume.apps),
                 host.host.clone(),
                 size(volume.size),
                 size(volume.added),
@@ -160,9 +173,7 @@ fn warn_of_losses(snapshots: &[Snapshot], context: &Context) {
     for (good, loss) in recent_losses(snapshots, args::now()) {
         let (name, at) = (show::backed_up_volume(&good.volume, &good.apps), show::time(good.at.0));
         let (loss, id) = (loss.describe(), short_id(&good.id));
-        context
-            .printer
-            .warn(&format!("`{name}` {loss} after {at}; snapshot {id} has it as it was"));
+        context.printer.warn(&format!("`{name}` {loss} after {at}; backup {id} has it as it was"));
     }
 }
 
@@ -171,7 +182,7 @@ pub(crate) fn size(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| "-".to_owned(), show::decimal_bytes)
 }
 
-/// Returns the start of a snapshot's id.
+/// Returns the start of a backup's id.
 pub(crate) fn short_id(id: &str) -> String {
     id.chars().take(SHORT_ID_LEN).collect()
 }

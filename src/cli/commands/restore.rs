@@ -23,8 +23,8 @@ use muster_model::AppName;
 /// Restore files, an app, or all apps from a backup
 ///
 /// For an app that is running, its data is restored beside the current data. The services are stopped only while both
-/// are exchanged, and the replaced data is set aside for 7 days. An app that the cluster does not run is restored with
-/// its definition, and its services start once it has its data. In both cases, the command waits until they run.
+/// are exchanged, and the replaced data is kept as a local copy for 7 days. An app that the cluster does not run is
+/// restored with its definition, and its services start once it has its data. The command waits until they run.
 ///
 /// After losing all hosts, add new ones, run `muster backup set` with the same repository, and then `muster restore
 /// --all`. If that is interrupted, run it again.
@@ -47,9 +47,9 @@ pub(crate) struct RestoreArgs {
     /// Id of the cluster that made the backups, if the repository has those of several
     #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["volume", "host", "output"])]
     from: Option<String>,
-    /// Last backups until this time, such as `2h` ago or `2026-12-22T19:48:30Z`, or a snapshot from `muster backup ls`.
+    /// Last backups until this time, such as `2h` ago or `2026-12-22T19:48:30Z`, or an id from `muster backup ls`.
     /// Accepts doubtful backups [default: the newest]
-    #[arg(long, value_name = "TIME|SNAPSHOT")]
+    #[arg(long, value_name = "TIME|ID")]
     at: Option<String>,
     /// Only this volume or folder, or one file or folder in it, such as `data/photos/cat.jpg`
     #[arg(long, value_name = "VOLUME[/PATH]")]
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: RestoreArgs, global: ProjectArgs, context: &Contex
         }
     } else if whole.from.is_some() {
         return Err(CliError::user(format!("`--from` does not apply to the running app `{app}`"))
-            .hint("choose a snapshot with `--at`, or restore a copy with `--as NAME`"));
+            .hint("choose a backup with `--at`, or restore a copy with `--as NAME`"));
     }
     let (volume, path) = match wanted {
         Some(Wanted { volume, .. }) => {

@@ -3,28 +3,34 @@
 mod choose;
 mod failover;
 mod forget;
+mod ls;
 pub(crate) mod mv;
+pub(crate) mod names;
+pub(crate) mod power_cut;
 mod promote;
 mod protect;
 mod recover;
 mod sync;
 mod witness;
 
-use std::collections::BTreeSet;
-
+pub(crate) use self::names::data_name;
+use self::names::resolve;
 use crate::Context;
 use crate::args::ProjectArgs;
-use crate::deploy::{folder_owner, load};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
-use crate::ui::show::{self, Column};
+use crate::ui::show;
 use crate::ui::{printer, terminal};
-use muster_api::{RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
-use muster_model::{AppName, clean_path, is_path_name, relative_to};
+use muster_api::{RemoveVolumes, RemovedVolume, VolumesRemoved};
+use muster_model::is_path_name;
 
 /// Manage volumes and folders on all hosts
 ///
-/// To list only the volumes of one app, as Docker Compose does, use `muster volumes`.
+/// There are three kinds of copy. A backup is in a repository outside the cluster: see `muster backup`. A standby copy is
+/// on another host, for a failover. A local copy is on the same host, and keeps data that was replaced or updated.
+///
+/// Name data as its Compose file does, such as `db` or `./data`, with `-p APP` if several apps use that name. Docker
+/// names and absolute paths work too.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VolumeArgs {
     #[command(subcommand)]
@@ -33,13 +39,18 @@ pub(crate) struct VolumeArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum VolumeCommand {
-    /// List volumes and managed folders with their size, and the apps that need them
+    /// List the data of all apps with its standby copies and last backup, and the local copies
+    ///
+    /// `--quiet` and `--json` list what each host stores instead, including standby copies, by Docker name or path.
     Ls,
-    /// Remove volumes that no app needs
+    /// Remove local copies, and volumes that no app needs
     Rm {
         /// Only remove the copy on this host
         #[arg(long)]
         host: Option<String>,
+        /// Only show what would be removed
+        #[arg(long)]
+        dry_run: bool,
         /// Do not ask for confirmation
         #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
         yes: bool,
@@ -81,13 +92,13 @@ enum VolumeCommand {
 
 pub(crate) async fn run(args: VolumeArgs, project: ProjectArgs, context: &Context) -> CliResult {
     match args.command {
-        VolumeCommand::Ls => ls(context).await,
-        VolumeCommand::Rm { host, yes, volumes } => {
+        VolumeCommand::Ls => ls::run(context).await,
+        VolumeCommand::Rm { host, dry_run, yes, volumes } => {
             let mut names = Vec::new();
             for volume in volumes {
                 names.push(resolve(volume, &project, context).await?);
             }
-            let request = RemoveVolumes { names, host, ..RemoveVolumes::default() };
+            let request = RemoveVolumes { names, host, dry_run, ..RemoveVolumes::default() };
             remove(request, yes, context).await
         }
         VolumeCommand::Prune { dry_run, yes } => {
@@ -101,106 +112,8 @@ pub(crate) async fn run(args: VolumeArgs, project: ProjectArgs, context: &Contex
         VolumeCommand::Exclude(args) => choose::run(args, false, &project, context).await,
         VolumeCommand::Witness(args) => witness::run(args, context).await,
         VolumeCommand::Failover(args) => failover::run(args, &project, context).await,
-        VolumeCommand::Recover(args) => recover::run(args, &project, context).await,
+        VolumeCommand::Recover(args) => recover::run(args, context).await,
         VolumeCommand::Promote(args) => promote::run(args, &project, context).await,
-    }
-}
-
-/// Parses the name of a volume, or a path: anything with a slash, or `.`.
-pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
-    if !text.contains('/') && !matches!(text, "" | ".") {
-        return Ok(text.to_owned());
-    }
-    // Windows would add a drive to the path of a host.
-    let path = if text.starts_with('/') { text.into() } else { std::path::absolute(text)? };
-    Ok(clean_path(&path.to_string_lossy()))
-}
-
-/// Returns the name of the volume that stands in for a path such as `./data`. Any other result of [`data_name`] stays as
-/// it is. If a project is selected, only its volumes count.
-async fn resolve(
-    name: String,
-    project: &ProjectArgs,
-    context: &Context,
-) -> Result<String, CliError> {
-    let here = std::env::current_dir()?;
-    let folder = clean_path(&here.to_string_lossy());
-    let Some(path) = relative_to(&name, &folder).filter(|_| is_path_name(&name)) else {
-        return Ok(name);
-    };
-    let path = format!("./{path}");
-    let all = context.client().volumes().await?;
-    let all = || all.hosts.iter().flat_map(|host| &host.volumes);
-    if all().any(|view| view.volume.name == name) {
-        return Ok(name);
-    }
-    let mut found: Vec<&VolumeView> =
-        all().filter(|it| it.folder.as_ref() == Some(&path)).collect();
-    if !found.is_empty()
-        && let Some(app) = load::selected_app(project)?
-    {
-        found.retain(|view| view.volume.app.as_ref() == Some(&app));
-        let other = folder_owner::other_project(&app, &here, &context.client()).await?;
-        if let Some((other, view)) = other.zip(found.first()) {
-            let message = format!("the cluster's `{path}` belongs to the project in `{other}`");
-            let name = &view.volume.name;
-            return Err(CliError::user(message)
-                .hint(format!("run the command there, or name the volume `{name}`")));
-        }
-    }
-    let names = BTreeSet::from_iter(found.iter().map(|view| view.volume.name.clone()));
-    if names.len() > 1 {
-        return Err(CliError::user(format!("several apps have a folder `{path}`")).hint(format!(
-            "run the command in the project folder, or name one of {}",
-            show::quoted_list(&names)
-        )));
-    }
-    Ok(names.into_iter().next().unwrap_or(name))
-}
-
-async fn ls(context: &Context) -> CliResult {
-    let all = context.client().volumes().await?;
-    if context.json {
-        context.printer.json(&all)?;
-    } else {
-        let rows: Vec<(&str, &VolumeView)> = all
-            .hosts
-            .iter()
-            .flat_map(|host| host.volumes.iter().map(|volume| (host.host.as_str(), volume)))
-            .collect();
-        let columns = ["VOLUME", "HOST", "SIZE", "APPS", "STATE"].map(Column::new);
-        let row = |(host, view): &(&str, &VolumeView)| {
-            vec![
-                printer::line(view.folder.as_ref().unwrap_or(&view.volume.name)),
-                (*host).to_owned(),
-                view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
-                show::or_dash(&show::list(apps(view))),
-                state(view),
-            ]
-        };
-        context.print_list(&rows, |(_, view)| &view.volume.name, &columns, row)?;
-        sync::list(&all.databases, context)?;
-    }
-    warn_unresponsive(&context.printer, &all.silent);
-    Ok(Outcome::Done)
-}
-
-/// Returns the apps that need a volume. A folder such as `./data` always names its app, as many have one.
-fn apps(view: &VolumeView) -> BTreeSet<&AppName> {
-    view.apps.iter().chain(view.volume.app.iter().filter(|_| view.folder.is_some())).collect()
-}
-
-/// Describes how a volume is used.
-fn state(view: &VolumeView) -> String {
-    if let Some(description) = &view.about {
-        return description.clone();
-    }
-    match (&view.used_on, view.volume.containers.is_empty(), view.apps.is_empty()) {
-        (None, true, true) if view.spare => "kept for a replica that was removed".to_owned(),
-        (Some(host), true, _) => format!("old copy; `{host}` has the current one"),
-        (_, false, _) => "in use".to_owned(),
-        (None, true, false) => "needed".to_owned(),
-        (None, true, true) => "unused".to_owned(),
     }
 }
 
@@ -222,6 +135,7 @@ async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> CliResu
         warn_unresponsive(&context.printer, &plan.silent);
         if request.unused {
             context.printer.say("there is nothing to remove");
+            context.print_if_json(&plan)?;
             return Ok(Outcome::Done);
         }
         let message = format!("no host has volume `{}`", request.names.join("`, `"));

@@ -19,20 +19,18 @@ pub(crate) async fn show_plan(
 ) -> Result<bool, CliError> {
     let current = if_found(client.revision(app).await)?;
     if current.is_none_or(|current| current.intent == Intent::RemoveWithVolumes) {
-        context
-            .printer
-            .say(&format!("app `{app}` is new, so there is nothing to take a snapshot of"));
+        context.printer.say(&format!("app `{app}` is new, so there is no data to copy"));
         return Ok(false);
     }
     let plan = client.prepare_snapshot(app, &PrepareSnapshot { dry_run: true }).await?;
     for (name, reason) in &plan.left_out {
-        context.printer.warn(&format!("the snapshot leaves out `{name}`: {reason}"));
+        context.printer.warn(&format!("the local copy leaves out `{name}`: {reason}"));
     }
     match plan.data.is_empty() {
-        true => context.printer.say(&format!("app `{app}` has no data to take a snapshot of")),
+        true => context.printer.say(&format!("app `{app}` has no data to copy")),
         false => context
             .printer
-            .say(&format!("all services stop for a snapshot of {}", list(&plan.data))),
+            .say(&format!("all services stop for a local copy of {}", list(&plan.data))),
     }
     Ok(!plan.data.is_empty())
 }
@@ -48,7 +46,7 @@ pub(crate) async fn prepare(
         return Ok(());
     }
     pull::prefetch(&request.revision, client, context).await?;
-    let line = ProgressLine::new(&context.printer, "snapshot");
+    let line = ProgressLine::new(&context.printer, "local copy");
     line.set_message("copying the data while the app runs");
     let result = client.prepare_snapshot(app, &PrepareSnapshot::default()).await;
     let result = result.map(drop).map_err(CliError::from);
@@ -70,13 +68,13 @@ pub(crate) async fn find(
     let matching = all.iter().filter(|(id, ..)| revision.is_none_or(|wanted| wanted == id));
     let usable = all.iter().filter(|(.., snapshot)| snapshot.problem.is_none());
     let numbers = show::list(usable.map(|(_, sequence, _)| sequence));
-    let choose = format!("choose a revision that has a snapshot: {numbers}");
+    let choose = format!("choose a revision that has a local copy: {numbers}");
     let Some((_, sequence, snapshot)) = matching.max_by_key(|(.., snapshot)| snapshot.at) else {
         return Err(match numbers.is_empty() {
-            true => CliError::user(format!("app `{app}` has no snapshot")).hint(
-                "roll back without `--with-data`; `muster up --snapshot` takes one before an update",
+            true => CliError::user(format!("app `{app}` has no local copy")).hint(
+                "roll back without `--with-data`; `muster up --snapshot` makes one before an update",
             ),
-            false => CliError::user("that revision has no snapshot").hint(choose),
+            false => CliError::user("that revision has no local copy").hint(choose),
         });
     };
     match &snapshot.problem {
@@ -94,8 +92,8 @@ pub(crate) fn show_restore(snapshot: &RevisionSnapshot, context: &Context) {
     let (time, data) = (show::time(snapshot.at), list(&snapshot.data));
     context
         .printer
-        .say(&format!("all services stop, and the snapshot from {time} replaces {data}"));
-    context.printer.say("everything written since then is set aside for 7 days");
+        .say(&format!("all services stop, and the local copy from {time} replaces {data}"));
+    context.printer.say("everything written since then is kept as a local copy for 7 days");
     if snapshot.is_shared {
         context
             .printer

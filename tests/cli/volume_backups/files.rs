@@ -52,7 +52,7 @@ fn folder_in_a_backup_is_listed_with_or_without_the_app() {
             let table =
                 ["TYPE SIZE MODIFIED NAME", "folder - [TIME] photos", "file 9B [TIME] notes.txt"];
             assert_eq!(rows(&listed.stdout), table);
-            listed.assert_exit(0, "snapshot bbbb2222 of `shop_data` on `alpha`");
+            listed.assert_exit(0, "backup bbbb2222 of `shop_data` on `alpha`");
         }
         check(&cluster.run("backup ls shop --volume data/photos -q"), 0, "cat.jpg\n", "");
         check(&cluster.run("backup ls shop --volume data/notes.txt -q"), 0, "notes.txt\n", "");

@@ -286,9 +286,9 @@ fn check_network_doctor(cluster: &Cluster) {
         }
         assert_eq!(told.resolver.cluster.error, None, "{host:?}");
     }
-    let shown = cluster.muster("h3", &["doctor", "--network"]);
+    let shown = cluster.muster("h3", &["doctor", "--network", "--verbose"]);
     assert!(shown.stdout.contains("6 paths between hosts"), "{shown:?}");
-    let doctor = cluster.muster("h1", &["doctor"]).stdout;
+    let doctor = cluster.muster("h1", &["doctor", "--verbose"]).stdout;
     assert!(doctor.contains("resolves cluster names"), "{doctor}");
     // A firewall that drops what the tunnels carry, and leaves the agents alone.
     cluster.exec("h3", &["nft", "add", "table", "ip", "broken"]).success();
@@ -313,7 +313,7 @@ fn check_dead_host(cluster: &Cluster) {
         select(&metrics(cluster, "h1"), "muster_hosts", &[("liveness", "dead")]) == 1.0
     });
     let start = std::time::Instant::now();
-    let shown = cluster.muster("h1", &["doctor", "--network"]);
+    let shown = cluster.muster("h1", &["doctor", "--network", "--verbose"]);
     let took = start.elapsed();
     assert_eq!(shown.code, 1, "{shown:?}");
     let message = format!("`h3` at {}:7400 is dead", cluster.address("h3"));

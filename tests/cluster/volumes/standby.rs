@@ -110,7 +110,7 @@ fn database_fails_over_to_its_standby() {
     });
     assert_eq!(cluster.spread(&[&lost], "db").len(), 0);
     let list = cluster.muster("h1", &["volume", "ls"]).success();
-    assert!(list.contains("old data, replaced by a standby copy"), "{list}");
+    assert!(list.contains("left by a failover"), "{list}");
     let mount = format!("{aside}:/var/lib/postgresql/data");
     cluster.docker(&lost, &["run", "-d", "--name", "old", "-v", &mount, "postgres:15"]);
     let select = ["docker", "exec", "old", "psql", "-AtqU", "postgres", "-c", "SELECT n FROM log"];
@@ -127,7 +127,7 @@ fn standby_is_updated_immediately_after_a_move() {
     let (old, all) = (cluster.host_of("db"), ["h1", "h2", "h3"]);
     let await_copy_from = |host: &str| {
         wait_for(&format!("there is a copy from {host}"), LONG_TIMEOUT, || {
-            let list = cluster.muster("h1", &["volume", "ls"]).success();
+            let list = cluster.muster("h1", &["volume", "ls", "--json"]).success();
             list.contains(&format!("standby copy from `{host}`"))
         });
     };

@@ -111,7 +111,7 @@ fn failed_migration_loses_no_confirmed_row() {
     wait_for("the client has ended", SHORT_TIMEOUT, || {
         !shop.cluster.is_running("outside", "client")
     });
-    shop.run("MUSTER rollback --dry-run").assert_exit(0, "to restore its snapshot too");
+    shop.run("MUSTER rollback --dry-run").assert_exit(0, "to restore its local copy too");
     shop.run("MUSTER down && MUSTER rollback --with-data -y").success();
     assert_eq!(sql(&shop.cluster, &shop.folder, "SELECT to_regclass('tags') IS NULL").trim(), "t");
     let (lost, all) = (shop.missing(), confirmed(&shop.folder));

@@ -218,7 +218,7 @@ impl Found {
         let Snapshot { id, at, volume, apps, host, .. } = &self.snapshot;
         let (id, at) = (short_id(id), show::time(at.0));
         let volume = show::backed_up_volume(volume, apps);
-        context.printer.say(&format!("snapshot {id} of `{volume}` on `{host}`, from {at}"));
+        context.printer.say(&format!("backup {id} of `{volume}` on `{host}`, from {at}"));
         if let Some(doubt) = &self.doubt {
             context.printer.warn(&format!("this backup is doubtful: {doubt}"));
         }

@@ -6,12 +6,16 @@ use serde::Serialize;
 
 use super::lookup::{Lookup, Wanted};
 use super::{short_id, size, warn_of_losses};
-use crate::errors::{CliResult, Outcome};
+use crate::commands::volume::names::DataNames;
+use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use crate::{Context, args};
-use muster_api::{AppBackupsView, ClusterBackups, VolumeContent, VolumeEntry, VolumeEntryKind};
+use muster_api::client::Client;
+use muster_api::{
+    AppBackupsView, ClusterBackups, VolumeContent, VolumeEntry, VolumeEntryKind, did_you_mean,
+};
 use muster_model::{AppName, Snapshot};
 
 /// A host that starts its backup this much later than scheduled is probably down.
@@ -27,13 +31,13 @@ pub(super) struct LsArgs {
     /// List the files in a backup of this volume or folder, or of a path in it, such as `data/photos`
     #[arg(long, value_name = "VOLUME[/PATH]")]
     volume: Option<String>,
-    /// Look into the last backup until this time, such as `2h` ago, or into this snapshot [default: the newest]
-    #[arg(long, value_name = "TIME|SNAPSHOT", requires = "volume")]
+    /// Look into the last backup until this time, such as `2h` ago, or the one with this id [default: the newest]
+    #[arg(long, value_name = "TIME|ID", requires = "volume")]
     at: Option<String>,
     /// Look into a backup that this host has made
     #[arg(long, value_name = "HOST", requires = "volume")]
     host: Option<String>,
-    /// `table`, `json`, or a template such as `{{.Snapshot}}`
+    /// `table`, `json`, or a template such as `{{.Time}}`
     #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
     format: Format,
 }
@@ -68,6 +72,9 @@ async fn list_backups(app: Option<&AppName>, format: &Format, context: &Context)
         }
     };
     let known: BTreeSet<AppName> = snapshots.iter().flat_map(|one| one.apps.clone()).collect();
+    if let Some(app) = app.filter(|app| !known.contains(*app)) {
+        check_exists(app, &known, &client).await?;
+    }
     snapshots.retain(|snapshot| app.is_none_or(|app| snapshot.apps.contains(app)));
     if context.json {
         return context.finish_with_json(&ListOutput { backups: &backups, snapshots: &snapshots });
@@ -77,8 +84,9 @@ async fn list_backups(app: Option<&AppName>, format: &Format, context: &Context)
         format::print_list(format, &rows, context)?;
         return Ok(Outcome::Done);
     }
-    let columns = ["TIME", "APP", "VOLUME", "HOST", "SIZE", "SNAPSHOT"].map(Column::new);
-    context.print_list(&snapshots, |snapshot| &snapshot.id, &columns, row)?;
+    let columns = ["TIME", "APP", "VOLUME", "HOST", "SIZE", "ID"].map(Column::new);
+    let names = DataNames::load(&client).await;
+    context.print_list(&snapshots, |snapshot| &snapshot.id, &columns, |one| row(one, &names))?;
     match app.filter(|_| !known.is_empty()) {
         _ if !snapshots.is_empty() => warn_of_losses(&snapshots, context),
         Some(app) => {
@@ -93,11 +101,31 @@ async fn list_backups(app: Option<&AppName>, format: &Format, context: &Context)
     Ok(Outcome::Done)
 }
 
-fn row(snapshot: &Snapshot) -> Vec<String> {
+/// Fails unless the cluster has an app that has no backups of data. `saved` are the apps that have some.
+async fn check_exists(
+    app: &AppName,
+    saved: &BTreeSet<AppName>,
+    client: &Client,
+) -> Result<(), CliError> {
+    let running = client.apps().await?;
+    let known = BTreeSet::from_iter(running.iter().map(|summary| &summary.app).chain(saved));
+    if known.contains(app) {
+        return Ok(());
+    }
+    let message = format!("there is no app `{app}`, and the repository has no backup of its data");
+    let otherwise = "run `muster backup ls` to see all backups";
+    Err(CliError::user(message).hint(did_you_mean(
+        app.as_str(),
+        known.into_iter().map(AppName::as_str),
+        otherwise,
+    )))
+}
+
+fn row(snapshot: &Snapshot, names: &DataNames) -> Vec<String> {
     vec![
         show::time(snapshot.at.0),
         show::or_dash(&show::list(&snapshot.apps)),
-        show::backed_up_volume(&snapshot.volume, &snapshot.apps),
+        names.in_backup(&snapshot.volume, &snapshot.apps),
         snapshot.host.clone(),
         size(snapshot.size),
         short_id(&snapshot.id),

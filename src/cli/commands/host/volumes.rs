@@ -37,7 +37,8 @@ pub(super) struct Moves {
 
 impl Moves {
     fn args(self, volume: String, host: String) -> MoveArgs {
-        MoveArgs { replace: self.replace, yes: true, timeout: self.timeout, volume, host }
+        let Self { replace, timeout, .. } = self;
+        MoveArgs { replace, dry_run: false, timeout, volume, host }
     }
 
     /// Fails if a volume would have to replace an unused copy on its new host, and may not.
@@ -56,7 +57,7 @@ impl Moves {
         });
         taken.map_or(Ok(()), |(volume, host)| {
             Err(CliError::user(format!("host `{host}` has an unused copy of `{volume}`"))
-                .hint("add `--replace`, which sets that copy aside for 7 days"))
+                .hint("add `--replace`, which keeps that data as a local copy for 7 days"))
         })
     }
 

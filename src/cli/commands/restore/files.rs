@@ -38,7 +38,9 @@ pub(super) async fn run(
         return Ok(Outcome::Done);
     }
     context.printer.say(&format!("the services that use `{name}` will stop briefly"));
-    context.printer.say("what is at this path now will be replaced, and set aside for 7 days");
+    context
+        .printer
+        .say("what is at this path now will be replaced, and kept as a local copy for 7 days");
     terminal::confirm(options.yes, &context.printer).await?;
     context
         .set_interrupt_hint("the restore is still running; `muster backup ls` shows its progress");
@@ -48,7 +50,7 @@ pub(super) async fn run(
     let FilesRestored { volume, host, set_aside } = &restored;
     context.printer.say(&format!("restored `{path}` in `{name}` on `{host}`"));
     if let Some(set_aside) = set_aside {
-        context.printer.say(&format!("what it replaced is in volume `{set_aside}`"));
+        context.printer.say(&format!("what it replaced is in the local copy `{set_aside}`"));
     }
     options.wait.until_running(&request.app, [(volume, host)].into_iter(), None, context).await?;
     Ok(Outcome::Done)

@@ -13,7 +13,7 @@ const PROBLEM_HINT: &str = "choose a backup with `--at`, or restore anyway with 
 
 /// The columns of [`snapshot_cells`].
 pub(super) const SNAPSHOT_COLUMNS: [Column<'_>; 4] =
-    [Column::new("BACKUP"), Column::new("SNAPSHOT"), Column::new("SIZE"), Column::new("FILES")];
+    [Column::new("BACKUP"), Column::new("ID"), Column::new("SIZE"), Column::new("FILES")];
 
 /// Describes a snapshot in a table.
 pub(super) fn snapshot_cells(snapshot: &Snapshot) -> [String; 4] {
@@ -110,8 +110,9 @@ pub(super) fn announce_replaced<'v>(
     }
     if !kept.is_empty() {
         let volumes = show::count(kept.len(), "volume");
-        let message =
-            format!("the current data of {volumes} will be replaced, and set aside for 7 days");
+        let message = format!(
+            "the current data of {volumes} will be replaced, and kept as a local copy for 7 days"
+        );
         context.printer.say(&message);
     }
     !kept.is_empty() || !deleted.is_empty()

@@ -67,7 +67,7 @@ fn report_unchanged(request: &RestoreVolumes, plan: &VolumesRestored, context: &
     {
         let (others, at) = (show::quoted_list(&plan.without), timestamp(named.snapshot.at));
         return context.printer.warn(&format!(
-            "a snapshot has one volume, so this leaves out {others}, which may not match; a time, such as \
+            "an id stands for the backup of one volume, so this leaves out {others}, which may not match; a time, such as \
              `--at {at}`, restores all data of the app"
         ));
     }

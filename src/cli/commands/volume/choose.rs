@@ -11,7 +11,7 @@ pub(super) struct ChooseArgs {
     #[command(flatten)]
     plan: PlanArgs,
     /// Paths or names of volumes. A path covers all mounts at or below it
-    #[arg(value_name = "PATH", required = true, value_parser = super::data_name)]
+    #[arg(value_name = "PATH", required = true)]
     paths: Vec<String>,
 }
 
@@ -24,7 +24,12 @@ pub(super) async fn run(
     context.set_interrupt_hint("nothing was changed");
     let mut request = Protect { copies: protect::kept_off(context).await?, ..Protect::default() };
     for path in args.paths {
-        request.choices.insert(super::resolve(path, project, context).await?, is_included);
+        let mut name = super::data_name(&path)?;
+        // An absolute path may be one that no app mounts yet, so it never stands for the `./data` of a file.
+        if !path.starts_with('/') {
+            name = super::resolve(name, project, context).await?;
+        }
+        request.choices.insert(name, is_included);
     }
     protect::change(request, None, None, &args.plan, context).await
 }

@@ -58,7 +58,10 @@ pub(super) async fn fail_over(
     context: &Context,
 ) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let volume = super::resolve(args.volume, project, context).await?;
+    let volume = match is_app_or_host(&args.volume, &context.client()).await {
+        true => args.volume,
+        false => super::resolve(args.volume, project, context).await?,
+    };
     let preview = PromoteVolume { volume, host: args.host, dry_run: true };
     let Selection { found, mut refused, is_list } = select(&preview, &context.client()).await?;
     let print_json = |all: &[VolumePromoted]| match all {
@@ -110,6 +113,13 @@ pub(super) async fn fail_over(
         refused.extend(args.wait.until_running(&one.app, volumes, from, context).await.err());
     }
     outcome(refused)
+}
+
+/// A file may also use such a name for a volume, which then needs its Docker name.
+async fn is_app_or_host(name: &str, client: &Client) -> bool {
+    let (apps, hosts) = tokio::join!(client.apps(), client.nodes());
+    apps.iter().flatten().any(|summary| summary.app.as_str() == name)
+        || hosts.iter().flatten().any(|host| host.name == name)
 }
 
 /// Previews the failover of a volume, or else those of the app or host with that name.

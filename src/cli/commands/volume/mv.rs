@@ -9,27 +9,27 @@ use crate::deploy::volume_users::WaitArgs;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show;
 use crate::{Context, args};
-use muster_api::VolumeCopied;
 use muster_api::client::Client;
+use muster_api::{MoveVolume, VolumeCopied};
 use muster_model::AppName;
-use muster_volume_tasks::Api;
 use muster_volume_tasks::moves::VolumeMove;
+use muster_volume_tasks::{Api, preview_move};
 
 /// Move a volume or folder and the services that mount it to another host
 ///
 /// A volume that belongs to one replica, such as `data-2`, moves with that replica.
 ///
 /// The services keep running while most of the data is copied. They are then stopped, the remaining
-/// changes are copied, and they start on the new host. The old copy stays where it is. To cancel a
+/// changes are copied, and they start on the new host. A local copy stays on the old host. To cancel a
 /// move, press Ctrl-C before the services stop, or move the volume back afterwards.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveArgs {
-    /// Replace an unused copy of the volume on the new host, which is set aside for 7 days
+    /// Replace an unused copy of the volume on the new host, which becomes a local copy for 7 days
     #[arg(long)]
     pub(crate) replace: bool,
-    /// Accepted for consistency; this command never prompts
-    #[arg(short = 'y', long)]
-    pub(crate) yes: bool,
+    /// Only show what would move
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Maximum time to wait until the services run on the new host
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
     pub(crate) timeout: Duration,
@@ -43,8 +43,25 @@ pub(crate) struct MoveArgs {
 pub(super) async fn run(args: MoveArgs, project: &ProjectArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let args = MoveArgs { volume: super::resolve(args.volume, project, context).await?, ..args };
+    if args.dry_run {
+        return preview(args, context).await;
+    }
     let (app, applied) = move_volume(&args, &context.client(), context).await?;
     submit::finish(&applied, app.as_str(), context)?;
+    Ok(Outcome::Done)
+}
+
+async fn preview(MoveArgs { volume, host, .. }: MoveArgs, context: &Context) -> CliResult {
+    let request = MoveVolume { volume, host };
+    let preview = preview_move(Api::Client(&context.client()), &request).await?;
+    if context.json {
+        return context.finish_with_json(&preview);
+    }
+    let (names, from) = (show::quoted_list(&preview.scope.volumes), &preview.scope.from);
+    submit::show_changes(&preview.plan.changes, context);
+    context
+        .printer
+        .data(&format!("{names} would move from host `{from}` to `{}`", request.host))?;
     Ok(Outcome::Done)
 }
 

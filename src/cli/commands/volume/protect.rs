@@ -3,13 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use super::names::DataNames;
 use super::witness::{self, WitnessChange, WitnessOptions};
-use super::{data_name, sync};
+use super::{data_name, power_cut, sync};
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::show::{self, Column};
 use crate::ui::{printer, terminal};
 use crate::{Context, args};
-use muster_api::{Advice, Protect, ProtectSync, ProtectedData, ProtectedSet, ProtectionPlan};
+use muster_api::{
+    Advice, DatabaseSync, Protect, ProtectSync, ProtectedData, ProtectedSet, ProtectionPlan,
+};
+use muster_model::StandbyRules;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -112,7 +116,8 @@ pub(super) async fn change(
     let change = Protect { dry_run: true, sizes: true, ..request.clone() };
     let has_witness = witness.as_ref().map(WitnessChange::is_wanted);
     let plan = send(&ProtectSync { change, sync, witness: has_witness }, context).await?;
-    show_plan(&plan, context)?;
+    let names = DataNames::load(&client).await;
+    show_plan(&plan, &names, context)?;
     witness.iter().for_each(|change| context.printer.say(&change.describe()));
     if args.dry_run {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
@@ -133,7 +138,8 @@ pub(super) async fn change(
             current
         }
     };
-    if plan.auto && witness.location.is_none() && client.nodes().await?.len() == 2 {
+    let has_quorum = witness.location.is_some() || client.nodes().await?.len() != 2;
+    if plan.auto && !has_quorum {
         context.printer.warn("two hosts only fail over by themselves with a witness; set one with `muster volume witness`");
     }
     context.set_interrupt_hint("the hosts keep copying; run the command again to follow them");
@@ -142,8 +148,10 @@ pub(super) async fn change(
     if args.detach {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
     }
-    let plan = follow(plan, request, args.timeout, context).await?;
-    finish(&plan, sync == Some(true), context)
+    let plan = follow(plan, request, args.timeout, &names, context).await?;
+    // The revisions have their new rules by now.
+    let costs = power_cut_costs(&plan, &DataNames::load(&client).await, has_quorum);
+    finish(&plan, sync == Some(true), &costs, context)
 }
 
 /// Older agents only have the route without `sync`.
@@ -159,6 +167,7 @@ async fn follow(
     mut plan: ProtectionPlan,
     mut request: ProtectSync,
     timeout: Duration,
+    names: &DataNames,
     context: &Context,
 ) -> Result<ProtectionPlan, CliError> {
     let (deadline, mut stuck) = (Instant::now() + timeout, Duration::ZERO);
@@ -171,12 +180,12 @@ async fn follow(
     };
     loop {
         for set in plan.sets.iter().filter(|set| !set.copies_on.is_empty()) {
-            let names =
-                set.data.iter().filter(|data| data.included == Some(true)).map(|data| &data.name);
+            let data = set.data.iter().filter(|data| data.included == Some(true));
             let verb = if set.done { "copied" } else { "copying" };
             report(format!(
-                "{verb} {} to {}",
-                show::quoted_list(names),
+                "{verb} {} of {} to {}",
+                show::quoted_list(data.map(|data| names.in_file(&data.name))),
+                show::quoted_list(&set.apps),
                 show::quoted_list(&set.copies_on)
             ));
         }
@@ -206,7 +215,7 @@ async fn follow(
     }
 }
 
-fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
+fn show_plan(plan: &ProtectionPlan, names: &DataNames, context: &Context) -> Result<(), CliError> {
     let row = |set: &ProtectedSet, data: &ProtectedData| {
         let size = data.size.map(|size| {
             format!("{}{}", if data.partial { "> " } else { "" }, show::decimal_bytes(size))
@@ -218,8 +227,8 @@ fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
             Some(true) => show::list(&set.copies_on),
         };
         vec![
-            printer::line(&data.name),
             show::list(&set.apps),
+            printer::line(names.in_file(&data.name)),
             show::or_dash(&set.host),
             show::or_dash(&size.unwrap_or_default()),
             copies,
@@ -228,7 +237,10 @@ fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
     let rows: Vec<_> =
         plan.sets.iter().flat_map(|set| set.data.iter().map(|data| row(set, data))).collect();
     if !context.json && !rows.is_empty() {
-        let columns = ["DATA", "APPS", "HOST", "SIZE", "COPIES"].map(Column::new);
+        let columns = ["VOLUME", "HOST", "SIZE"].map(Column::new);
+        let columns =
+            [&[Column::wrapping("APP")][..], &columns, &[Column::wrapping("STANDBY COPY")]]
+                .concat();
         context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     }
     for disk in &plan.disks {
@@ -247,9 +259,9 @@ fn show_plan(plan: &ProtectionPlan, context: &Context) -> Result<(), CliError> {
         context.printer.warn(&format!("{message}; {}", hint.unwrap_or_default()));
     }
     let settings = match plan.copies {
-        0 => "no copies; those of data without `x-standby` are deleted".to_owned(),
+        0 => "no standby copies, except for data with `x-standby`".to_owned(),
         n => format!(
-            "a copy on {}, updated every {}, with {} failover",
+            "a standby copy on {}, updated every {}, with {} failover",
             show::count(n as usize, "other host"),
             show::age(plan.every),
             if plan.auto { "automatic" } else { "manual" }
@@ -270,7 +282,29 @@ fn explain(set: &ProtectedSet, cause: Option<&Advice>) -> Option<Advice> {
     })
 }
 
-fn finish(plan: &ProtectionPlan, needs_sync: bool, context: &Context) -> CliResult {
+/// Returns a sentence for each set with a standby copy. Without a quorum, no failover is automatic.
+fn power_cut_costs(plan: &ProtectionPlan, names: &DataNames, has_quorum: bool) -> Vec<String> {
+    let describe = |set: &ProtectedSet| {
+        let mounts = || set.data.iter().flat_map(|data| names.mounts_of(&data.name));
+        let rules = mounts().find_map(|data| data.standby)?;
+        let rules = StandbyRules { auto: rules.auto && has_quorum, ..rules };
+        let is_in_set = |database: &&DatabaseSync| {
+            mounts().any(|data| data.app == database.app && data.service == database.service)
+        };
+        let in_sync = plan.databases.iter().filter(|it| it.is_in_sync()).filter(is_in_set);
+        let (apps, in_sync) = (Vec::from_iter(&set.apps), Vec::from_iter(in_sync));
+        Some(power_cut::with_copy(&apps, &set.host, rules, &in_sync))
+    };
+    let copied = plan.sets.iter().filter(|set| set.done && !set.copies_on.is_empty());
+    copied.filter_map(describe).collect()
+}
+
+fn finish(
+    plan: &ProtectionPlan,
+    needs_sync: bool,
+    costs: &[String],
+    context: &Context,
+) -> CliResult {
     context.print_if_json(plan)?;
     let all = plan.sets.iter().flat_map(|set| {
         set.data.iter().map(|data| data.included == Some(true) && !set.copies_on.is_empty())
@@ -282,6 +316,7 @@ fn finish(plan: &ProtectionPlan, needs_sync: bool, context: &Context) -> CliResu
     ));
     let safe = plan.databases.iter().filter(|database| needs_sync && database.is_in_sync());
     safe.for_each(|database| context.printer.say(&database.to_string()));
+    costs.iter().for_each(|cost| context.printer.say(cost));
     let problem = plan.sets.iter().find_map(|set| explain(set, set.problem.as_ref()));
     let mut errors =
         Vec::from_iter(problem.map(|Advice { message, hint }| {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::Context;
-use crate::args::ProjectArgs;
 use crate::commands::backup::with_progress;
 use crate::deploy::volume_users::WaitArgs;
 use crate::errors::{CliError, CliResult, Outcome};
@@ -33,16 +32,17 @@ pub(super) struct RecoverArgs {
     pub(super) host: Option<String>,
 }
 
-pub(super) async fn run(args: RecoverArgs, project: &ProjectArgs, context: &Context) -> CliResult {
+pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let name = super::resolve(args.volume.clone(), project, context).await?;
-    match find(&name, args.host.clone(), context).await? {
-        Some(found) => recover(&found, &args, context).await,
-        None => Err(CliError::user(format!("`{}` is not a local copy", args.volume)).hint(format!(
-            "run `muster volume ls` to see the local copies, or `muster volume failover {}` to use a standby copy",
-            args.volume
-        ))),
-    }
+    let name = &args.volume;
+    let Some(found) = find(name, args.host.clone(), context).await? else {
+        let message =
+            format!("cannot recover `{name}`: the name of a local copy ends in `.old-TIME`");
+        return Err(CliError::user(message).hint(format!(
+            "choose one from `muster volume ls`, or use a standby copy with `muster volume failover {name}`"
+        )));
+    };
+    recover(&found, &args, context).await
 }
 
 /// Previews the recovery of a local copy. Returns `None` if the name is that of something else.

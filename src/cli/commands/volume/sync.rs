@@ -1,11 +1,10 @@
-//! What `muster volume ls` and `protect` say about PostgreSQL services with `sync`.
+//! What `muster volume protect` says about PostgreSQL services with `sync`.
 
 use std::time::Duration;
 
 use crate::Context;
 use crate::errors::CliError;
-use crate::ui::printer;
-use crate::ui::show::{self, Column};
+use crate::ui::show;
 use muster_api::{DatabaseState, DatabaseSync, ProtectionPlan};
 
 /// Time for a refusal to go away. It may be from before the command, such as that there is no witness.
@@ -14,30 +13,6 @@ const REFUSAL_GRACE: Duration = Duration::from_secs(4);
 const BEHIND_GRACE: Duration = Duration::from_secs(10);
 /// Time for a server to start, and to connect to its standby.
 const START_GRACE: Duration = Duration::from_secs(120);
-
-/// Prints the state of each database, and the reasons below.
-pub(super) fn list(all: &[DatabaseSync], context: &Context) -> Result<(), CliError> {
-    if all.is_empty() || context.quiet() {
-        return Ok(());
-    }
-    let row = |one: &DatabaseSync| {
-        let standby = show::or_dash(one.standby.as_deref().unwrap_or_default());
-        vec![one.name(), one.host.clone(), standby, one.state.to_string()]
-    };
-    let columns = ["DATABASE", "HOST", "STANDBY", "STATE"].map(Column::new);
-    let table =
-        show::table(&columns, &Vec::from_iter(all.iter().map(row)), printer::stdout_width());
-    context.printer.data(&format!("\n{table}"))?;
-    let width = printer::stdout_width().map_or(usize::MAX, usize::from);
-    let reasons = Vec::from_iter(all.iter().filter(|one| one.reason.is_some()).map(|one| {
-        show::wrap_text(&printer::line(&one.to_string()), "", "  ", width).trim_end().to_owned()
-    }));
-    if reasons.is_empty() {
-        Ok(())
-    } else {
-        context.printer.data(&format!("\n{}", reasons.join("\n")))
-    }
-}
 
 /// Prints what `sync` means, and the current states.
 pub(super) fn show_plan(plan: &ProtectionPlan, context: &Context) {

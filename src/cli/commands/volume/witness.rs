@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use crate::Context;
 use crate::commands::run::read_variables;
 use crate::errors::{CliError, CliResult, Outcome};
+use crate::flags::dry_run::{self, DryRun};
 use crate::ui::terminal;
 use crate::ui::text_file::read;
 use muster_api::{SetWitness, WitnessView};
@@ -22,9 +23,8 @@ pub(super) struct WitnessArgs {
     /// Certificate of the CA of that server, if it is not a public one
     #[arg(long, value_name = "FILE", requires = "location")]
     cacert: Option<PathBuf>,
-    /// Only show what would change
-    #[arg(long, requires = "location")]
-    dry_run: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
@@ -60,12 +60,14 @@ pub(super) async fn run(args: WitnessArgs, context: &Context) -> CliResult {
     let Some(change) = WitnessOptions { witness: location, env_file, cacert }.change() else {
         return show(context).await;
     };
-    context.printer.say(&change.describe());
-    if dry_run {
-        let location = change.is_wanted().then(|| shown_repository(&change.location).to_string());
-        context.print_if_json(&WitnessView { location, ..WitnessView::default() })?;
-        return Ok(Outcome::Done);
+    if dry_run.is_set() {
+        let change = match change.is_wanted() {
+            true => format!("use `{}` as the witness", shown_repository(&change.location)),
+            false => "remove the witness".to_owned(),
+        };
+        return dry_run::finish(&[change], context);
     }
+    context.printer.say(&change.describe());
     terminal::confirm(yes, &context.printer).await?;
     context.set_interrupt_hint("the witness may have changed; run `muster volume witness`");
     context.print_if_json(&change.apply(context).await?)?;

@@ -11,7 +11,7 @@ import { Lines, S3_VARIABLES, SettingsDialog, note, quoted, refusal, useFields, 
 /** `DatabaseSync::STALL_SECONDS_MAX` of the API. */
 const STALL_SECONDS_MAX = 6;
 const CHOICES = [["", "Undecided"], ["include", "Include"], ["exclude", "Exclude"]];
-const HINTS = { "--witness": "enter a witness, or add a third host" };
+const HINTS = { "muster volume witness": "enter a witness, or add a third host" };
 
 /** A volume may have the name of another field. */
 const choiceField = (path) => `data ${path}`;

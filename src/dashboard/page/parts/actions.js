@@ -17,7 +17,7 @@ function RollBack({ app, onClose }) {
   const target = data?.find((one) => one.previous);
   return html`<${AppAction} app=${app} title="Roll back ${target ? `to revision ${target.sequence}` : app}" confirm="Roll back"
     request=${{ action: "rollback", revision: target?.revision ?? "previous" }} onClose=${onClose}>
-    <${Notice} tone="idle" text="The data stays as it is." hint=${target?.snapshot && "To restore its snapshot too, run `muster rollback --with-data`."} />
+    <${Notice} tone="idle" text="The data stays as it is." hint=${target?.snapshot && "To restore its local copy too, run `muster rollback --with-data`."} />
   <//>`;
 }
 
@@ -31,7 +31,7 @@ function Remove({ me, app, git, onClose }) {
     ${volumes
       ? html`<${Notice} tone="bad" text="Its volumes, history and stored files are deleted. This cannot be undone." />
         <${Field} label="Type the app's name" value=${typed} onChange=${setTyped} />`
-      : html`<${Notice} tone="warn" text="Named volumes and folders are kept. Anonymous volumes are set aside for 7 days. Files inside the containers are deleted."
+      : html`<${Notice} tone="warn" text="Named volumes and folders are kept. Anonymous volumes become local copies for 7 days. Files inside the containers are deleted."
           hint="For 30 days, \`muster rollback -p ${app}\` deploys it again." />`}
   <//>`;
 }

@@ -15,14 +15,14 @@ async function preview(request) {
   const steps = {
     severity: "note",
     message: `moves ${quoted(scope.volumes)} from \`${scope.from}\` to \`${request.host}\``,
-    hint: `the services of ${quoted(scope.apps)} that use the data keep running during the copy, and stop for the last changes. The old copy is kept.`,
+    hint: `the services of ${quoted(scope.apps)} that use the data keep running during the copy, and stop for the last changes. A local copy stays on the old host.`,
   };
   const problems = [
     ...plan.refusals.map((refusal) => ({ ...refusal, severity: "error" })),
     steps,
     ...scope.replaces.map((name) => ({
       severity: "warning",
-      message: `the unused copy of \`${name}\` on \`${request.host}\` will be replaced, and set aside for 7 days`,
+      message: `the unused copy of \`${name}\` on \`${request.host}\` will be replaced, and kept as a local copy for 7 days`,
     })),
     ...(plan.notes ?? []).map((note) => ({ ...note, severity: "note" })),
   ];

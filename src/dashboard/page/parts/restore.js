@@ -19,7 +19,7 @@ const COLUMNS = {
   Volume: (one) => one.volume,
   Host: (one) => one.host,
   Backup: (one) => date(one.snapshot.at),
-  Snapshot: (one) => html`<code>${shortId(one.snapshot)}</code>`,
+  ID: (one) => html`<code>${shortId(one.snapshot)}</code>`,
   Size: (one) => bytes(one.snapshot.size),
   Files: (one) => number(one.snapshot.files),
 };
@@ -62,7 +62,7 @@ async function preview(request) {
     })),
     kept > 0 && {
       severity: "warning",
-      message: `the current data of ${count(kept, "volume")} will be replaced, and set aside for 7 days`,
+      message: `the current data of ${count(kept, "volume")} will be replaced, and kept as a local copy for 7 days`,
       hint: "services stop only while the data is exchanged",
     },
     ...expected.without.map((name) => ({ severity: "note", message: `\`${name}\` has no matching backup and is left unchanged` })),
@@ -101,7 +101,7 @@ export function RestoreFiles({ app, snapshot, path, onClose }) {
   const problems = [{
     severity: "warning",
     message: `\`${path}\` in \`${snapshot.volume}\` will be replaced by its backup of ${date(snapshot.at)}`,
-    hint: "what it replaces is set aside for 7 days; services stop only while the data is exchanged",
+    hint: "what it replaces is kept as a local copy for 7 days; services stop only while the data is exchanged",
   }];
   const apply = async () => {
     const { volume, host, set_aside: aside } = await postSlowly("/v1/volumes/backups/restore/files", { app, snapshot: snapshot.id, path });

@@ -13,9 +13,14 @@ import { useForm } from "../parts/protection.js";
 import { Restore } from "../parts/restore.js";
 import { Tasks, startTask } from "../parts/tasks.js";
 
-function volumeState({ containers, apps, used_on: usedOn, spare, about }) {
+/** The app in the labels of local copies. */
+const LOCAL_COPY_APP = "muster.former";
+
+function volumeState({ name, app, containers, apps, used_on: usedOn, spare, about }) {
   if (containers.length) return { tone: "good", label: "in use" };
-  if (about || usedOn) return { tone: "idle", label: "copy" };
+  if (usedOn || app === LOCAL_COPY_APP) return { tone: "idle", label: "local copy" };
+  if (name.includes(".standby")) return { tone: "idle", label: "standby copy" };
+  if (about) return { tone: "bad", label: "missing" };
   if (spare) return { tone: "idle", label: "spare" };
   return { tone: "idle", label: apps.length ? "not mounted" : "unused" };
 }

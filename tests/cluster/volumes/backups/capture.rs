@@ -38,11 +38,57 @@ volumes:
   cache: { x-backup: false }
 "#;
 
+const NOTES: &str = "services:
+  store:
+    image: busybox:1
+    command: sh -c 'echo one >>/data/log; echo two >>/db/log; exec sleep 1d'
+    stop_signal: SIGKILL
+    volumes: ['./data:/data', 'db:/db']
+volumes: { db: }
+";
+
+/// Takes an app from nothing to standby copies and a backup. On the way, each command says where its data is, and what a
+/// power cut would cost. Leaves the repository behind, and nothing else.
+fn protect_first_app(cluster: &Cluster) {
+    let run = |line: &str, texts: &[&str]| {
+        assert_prints(cluster, &format!("cd notes && MUSTER {line}"), 0, texts);
+    };
+    let assert_rows = |pattern: &str| {
+        let rows = ["./data", "db"]
+            .map(|name| format!("grep -E '^notes +{name} +h1 +[0-9.]+k?B +{pattern}$' list"));
+        let line = format!(
+            "MUSTER volume ls >list; cat list && {} && ! grep OTHER list",
+            rows.join(" && ")
+        );
+        sh(cluster, &line).success();
+    };
+    let source = cluster.compose("notes", NOTES);
+    sh(cluster, &format!("mkdir notes && cp {}/compose.yaml notes", source.display())).success();
+    run(
+        "up",
+        &[
+            "`./data` is on host `h1`, at `/srv/notes/data`",
+            "`db` is on host `h1`, in the Docker volume `notes_db`",
+            "if `h1` loses power, `notes` waits until it is back; a dead disk loses all data on it",
+        ],
+    );
+    assert_rows("none +none");
+    run("volume protect -y", &["`muster volume failover h1` instead loses up to the last 5m"]);
+    create_repository(cluster, "");
+    run("backup run", &["./data"]);
+    assert_rows("h2, .* old +.* ago");
+    for name in ["db", "./data"] {
+        let preview = format!("MUSTER volume mv --dry-run {name} h2");
+        assert_prints(cluster, &preview, 0, &["`/srv/notes/data`", "`notes_db`", "would move"]);
+    }
+    run("volume protect -y --off && MUSTER down -v", &[]);
+}
+
 #[test]
 fn backup_is_complete_and_from_one_moment_without_restarts() {
     let cluster = &Cluster::with_images(2, &IMAGES);
+    protect_first_app(cluster);
     up(cluster, "shop", MIRRORED);
-    create_repository(cluster, "");
     let containers = || ["h1", "h2"].map(|host| start_times(cluster, host, &["store", "mirror"]));
     let before = containers();
     let number = |text: String| text.lines().last().map_or(0, |n| n.parse().expect("a number"));

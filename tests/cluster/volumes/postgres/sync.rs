@@ -22,7 +22,7 @@ fn commits_go_on_when_the_setup_is_declined_or_the_standby_fails() {
     wait_for("the reason and an ordinary copy are listed", LONG_TIMEOUT, || {
         let list = db.volumes("h1");
         assert!(!list.contains(IN_SYNC), "{list}");
-        ["declined", "synchronous_commit", "standby copy from"].iter().all(|it| list.contains(it))
+        ["declined", "synchronous_commit", " old "].iter().all(|it| list.contains(it))
     });
 
     db.update(Setup::TWO_HOSTS);

@@ -1,0 +1,109 @@
+//! `muster volume ls`: asks the cluster and prints the tables. [`rows`] decides what they contain.
+
+mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use self::rows::{Listing, Sources, UnlistedPath};
+use super::names::DataNames;
+use crate::errors::{CliResult, Outcome};
+use crate::ui::printer;
+use crate::ui::reconnect::warn_unresponsive;
+use crate::ui::show::{self, Column};
+use crate::{Context, args};
+use muster_api::client::Client;
+use muster_api::{ClusterVolumes, Protect};
+use muster_model::is_path_name;
+
+/// Maximum wait for the sizes of paths that hosts do not list. The request also measures paths as large as a media library.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) async fn run(context: &Context) -> CliResult {
+    let client = context.client();
+    let all = client.volumes().await?;
+    if context.json {
+        context.printer.json(&all)?;
+    } else if context.quiet() {
+        for view in all.hosts.iter().flat_map(|host| &host.volumes) {
+            context.printer.data(&printer::line(&view.volume.name))?;
+        }
+    } else {
+        // Members may not see backups.
+        let (names, backups) = tokio::join!(DataNames::load(&client), client.volume_backups());
+        let mut unlisted = unlisted_paths(&all, &names, &client).await;
+        measure(&mut unlisted, &names, &client).await;
+        let (backups, now) = (backups.as_ref().ok(), args::now());
+        let listing = rows::of(&Sources { all: &all, names: &names, unlisted, backups, now });
+        context.printer.data(&render(&listing, printer::stdout_width()))?;
+    }
+    warn_unresponsive(&context.printer, &all.silent);
+    Ok(Outcome::Done)
+}
+
+/// Returns the paths that services write to, and that no host lists because muster does not copy them.
+async fn unlisted_paths(
+    all: &ClusterVolumes,
+    names: &DataNames,
+    client: &Client,
+) -> BTreeMap<UnlistedPath, Option<u64>> {
+    let listed = all.hosts.iter().flat_map(|host| &host.volumes).map(|view| &view.volume.name);
+    let listed = BTreeSet::from_iter(listed);
+    let paths = names.0.iter().filter(|data| data.is_writable && is_path_name(&data.name));
+    let paths = Vec::from_iter(paths.filter(|data| !listed.contains(&data.name)));
+    let apps = BTreeSet::from_iter(paths.iter().map(|data| &data.app));
+    let details = join_all(apps.into_iter().map(|app| client.app(app))).await;
+    let mut found = BTreeMap::new();
+    for view in details.iter().flatten().flat_map(|detail| &detail.replicas) {
+        let (app, service) = (&view.replica.app, &view.replica.service);
+        for data in paths.iter().filter(|data| data.app == *app && data.service == *service) {
+            let host = if data.is_on_file_server { "file server" } else { &view.host };
+            found.insert(UnlistedPath { path: data.name.clone(), host: host.to_owned() }, None);
+        }
+    }
+    found
+}
+
+/// Adds the sizes of unlisted paths, if one of them is in a project folder. Only operators may ask for them.
+async fn measure(
+    paths: &mut BTreeMap<UnlistedPath, Option<u64>>,
+    names: &DataNames,
+    client: &Client,
+) {
+    if paths.keys().all(|unlisted| is_path_name(names.in_file(&unlisted.path))) {
+        return;
+    }
+    let request = Protect { dry_run: true, sizes: true, ..Protect::default() };
+    let Ok(Ok(plan)) = tokio::time::timeout(MEASURE_TIMEOUT, client.protect(&request)).await else {
+        return;
+    };
+    for set in plan.sets {
+        for data in set.data {
+            let path = UnlistedPath { path: data.name, host: set.host.clone() };
+            paths.entry(path).and_modify(|size| *size = data.size);
+        }
+    }
+}
+
+fn render(listing: &Listing, width: Option<u16>) -> String {
+    let Listing { data, notes, local_copies, others } = listing;
+    let [host, size] = ["HOST", "SIZE"].map(Column::new);
+    let [app, standby, backup] = ["APP", "STANDBY COPY", "BACKUP"].map(Column::wrapping);
+    let columns = [app, Column::new("VOLUME"), host, size, standby, backup];
+    let mut parts = vec![show::table(&columns, data, width)];
+    if !notes.is_empty() {
+        let width = width.map_or(usize::MAX, usize::from);
+        let wrap = |note: &String| show::wrap_text(&printer::line(note), "", "  ", width);
+        parts.push(String::from_iter(notes.iter().map(wrap)).trim_end().to_owned());
+    }
+    let [reason, expires] = ["REASON", "EXPIRES"].map(Column::wrapping);
+    let columns = [Column::new("LOCAL COPY"), host, size, reason, expires];
+    parts.extend(show::table_if_any(&columns, local_copies.iter().cloned(), width));
+    let columns = [Column::new("OTHER VOLUME"), host, size, Column::wrapping("STATE")];
+    parts.extend(show::table_if_any(&columns, others.iter().cloned(), width));
+    parts.join("\n\n")
+}
