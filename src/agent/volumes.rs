@@ -7,7 +7,7 @@ mod clones;
 pub(super) mod expiry;
 pub(crate) mod failback;
 mod fetch;
-mod files;
+pub(crate) mod files;
 pub(crate) mod folders;
 mod legacy;
 pub(crate) mod local_host;

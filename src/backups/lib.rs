@@ -6,6 +6,7 @@
 //! - Keeping: [`history`] finds the points at which data was lost, and [`retention`] keeps what came before them.
 //! - Restoring: [`catalog`] finds the backups of a cluster, [`recovery`] plans the return of an app, [`adapt`] and
 //!   [`copy`] change its revision, and [`targets`] says where its data goes.
+//! - [`restic`] has the input and the output of that program.
 
 pub mod adapt;
 pub mod catalog;
@@ -14,6 +15,7 @@ pub mod definition;
 pub mod duties;
 pub mod history;
 pub mod recovery;
+pub mod restic;
 pub mod retention;
 pub mod settings;
 pub mod status;

@@ -15,6 +15,7 @@
 mod budget;
 mod check;
 mod diagnostic;
+mod dockerfile;
 mod env_files;
 mod files;
 #[doc(hidden)]
@@ -52,6 +53,8 @@ pub use check::is_container_name;
 pub use diagnostic::{
     Diagnostic, Excerpt, Location, Related, Severity, render_all, render_all_within,
 };
+#[doc(hidden)]
+pub use dockerfile::dockerfile_instructions;
 pub use files::has_project;
 pub use hash::service_hash;
 use load::Loader;

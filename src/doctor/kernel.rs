@@ -1,12 +1,11 @@
 //! Kernel limits that busy hosts can exhaust, and the settings that are safe to change.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use muster_api::Finding;
-use muster_swarm::write_private;
+use muster_os::write_private;
 
 /// Where changed settings are stored for the next boot.
 const FILE: &str = "/etc/sysctl.d/90-muster.conf";

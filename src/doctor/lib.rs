@@ -22,7 +22,7 @@ pub use self::cluster::{
 };
 pub use self::firewall::{Firewall, Port};
 #[cfg(target_os = "linux")]
-pub use self::machine::{check_ports, examine, fix, open_ports, space_of};
+pub use self::machine::{check_ports, examine, fix, open_ports};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};
 pub use self::relays::judge_routes;

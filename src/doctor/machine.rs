@@ -15,8 +15,7 @@ use super::kernel::{self, Limit, setting};
 use super::subject::{AgentState, Subject};
 use muster_api::Finding;
 use muster_docker::api::{DockerApi, EngineReport};
-use muster_docker::{Engine, EngineError, EngineInfo};
-use muster_logic::host::disk_pressure::Space;
+use muster_docker::{EngineError, EngineInfo};
 use muster_model::{Overlay, PortMode, Protocol, PublishedPort};
 use muster_network::NetworkError;
 use muster_runtime::telemetry::chain;
@@ -316,14 +315,7 @@ fn can_write(folder: &Path) -> io::Result<bool> {
 
 fn check_disk_space(what: &'static str, folder: &Path) -> Option<Finding> {
     let found = folder.ancestors().find(|folder| folder.exists())?;
-    Some(disk_space_finding(what, folder, space_of(found)?.free))
-}
-
-/// Returns the free disk space of a folder, or `None` if it cannot be determined.
-pub fn space_of(folder: &Path) -> Option<Space> {
-    let system = rustix::fs::statvfs(folder).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);
-    Some(Space { free: bytes(system.f_bavail), size: bytes(system.f_blocks) })
+    Some(disk_space_finding(what, folder, muster_os::disk_space(found)?.0))
 }
 
 pub(super) fn disk_space_finding(what: &'static str, folder: &Path, free: u64) -> Finding {

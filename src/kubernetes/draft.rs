@@ -16,8 +16,8 @@ use crate::inputs::Inputs;
 use crate::migration::Migration;
 use crate::network::references::ServiceRefs;
 use crate::output::yaml::is_printable;
-use crate::secret_detection::SecretValues;
 use muster_compose::project::{Healthcheck, Project};
+use muster_translate::secret_detection::SecretValues;
 use muster_translate::{LocationIndex, Notes, Verdict};
 
 /// An object and its origin.

@@ -27,7 +27,6 @@ mod object;
 mod output;
 mod quantity;
 mod report;
-mod secret_detection;
 mod service;
 mod storage;
 mod unit;
@@ -46,7 +45,6 @@ pub use self::network::routes::RouteArg;
 pub use self::output::helm::SECRET_VALUES;
 pub use choices::Choices;
 pub use disk::{CONTENT_MAX, Disk, Found, Permissions, RealDisk};
-pub use image::dockerfile_instructions;
 pub use inputs::{Format, Inputs};
 pub use migration::{
     APPLIED_ANNOTATION, BuiltImage, COPIED_ANNOTATION, DataCopy, DataSource, HELPER_IMAGE,
@@ -55,16 +53,21 @@ pub use migration::{
 pub use names::label;
 pub use quantity::parse as parse_quantity;
 pub use report::Report;
-pub use secret_detection::is_variable as is_secret_variable;
 pub use validate::{Finding, validate};
+#[doc(hidden)]
+#[deprecated = "moved"]
+pub use {
+    muster_compose::dockerfile_instructions,
+    muster_translate::secret_detection::is_variable as is_secret_variable,
+};
 
-use self::secret_detection::SecretValues;
 pub use crate::deprecated::*;
 use draft::{Draft, Entry};
 use indexmap::IndexSet;
 use muster_compose::Loaded;
 use muster_compose::project::Project;
 use muster_translate::extensions::ingress::Reader;
+use muster_translate::secret_detection::SecretValues;
 use muster_translate::{LocationIndex, Notes};
 use storage::Storage;
 use unit::{Profiles, Units};

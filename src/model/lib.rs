@@ -88,6 +88,8 @@ pub use self::network::location::{Contact, Location, NEARBY, ZONE_ATTRIBUTE, ZON
 pub use self::network::subnets::*;
 pub use self::volumes::backup_rules::*;
 pub use self::volumes::backups::*;
+#[doc(hidden)]
+pub use self::volumes::browse::*;
 pub use self::volumes::data::*;
 pub use self::volumes::folder_volumes::*;
 pub use self::volumes::local_data::*;

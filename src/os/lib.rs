@@ -2,12 +2,14 @@
 //! agents run uses Linux directly.
 
 pub mod path;
+mod private_file;
 mod stat;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
 mod windows;
 
+pub use self::private_file::write_private;
 pub use self::stat::Stat;
 #[cfg(unix)]
 pub use self::unix::*;

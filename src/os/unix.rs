@@ -94,3 +94,10 @@ pub fn kill_group(leader: u32) {
         let _ = kill_process_group(leader, Signal::KILL);
     }
 }
+
+/// Returns the free and the total bytes of the file system of a folder, or `None` if they cannot be determined.
+pub fn disk_space(folder: &Path) -> Option<(u64, u64)> {
+    let system = rustix::fs::statvfs(folder).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);
+    Some((bytes(system.f_bavail), bytes(system.f_blocks)))
+}

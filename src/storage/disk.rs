@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use muster_logic::host::disk_pressure::Space;
 use muster_model::{Failure, is_path_name};
 use muster_sync::{SINGLE_FILE, if_exists};
 
@@ -82,4 +83,9 @@ pub(crate) fn clear_blank(folder: &Path) -> io::Result<()> {
 /// Removes the cache that a copy into a folder has left beside it.
 pub(crate) fn remove_index(folder: &Path) -> io::Result<()> {
     if_exists(fs::remove_file(muster_sync::index_path(folder))).map(drop)
+}
+
+/// Returns the free disk space of a folder, or `None` if it cannot be determined.
+pub fn space_of(folder: &Path) -> Option<Space> {
+    muster_os::disk_space(folder).map(|(free, size)| Space { free, size })
 }

@@ -11,7 +11,7 @@ mod placing;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -28,7 +28,7 @@ use muster_docker::Labelled;
 use muster_logic::volumes::folders::{ON_FILE_SERVER, SPECIAL_FILE};
 use muster_logic::volumes::protection::is_host_path;
 use muster_model::{is_os_path, is_within};
-use muster_swarm::write_private;
+use muster_os::write_private;
 use muster_sync::if_exists;
 
 const FILE: &str = "folders.json";

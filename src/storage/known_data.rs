@@ -2,10 +2,9 @@
 //! not on the disk is missing, not new.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
@@ -15,7 +14,7 @@ use crate::identity::{Identity, is_mounted};
 use crate::mounts::MOUNT_TABLE;
 use muster_logic::volumes::missing::Users;
 use muster_model::{DataLoss, is_within};
-use muster_swarm::write_private;
+use muster_os::write_private;
 use muster_sync::if_exists;
 
 const FILE: &str = "data.json";

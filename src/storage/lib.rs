@@ -13,7 +13,7 @@ mod known_data;
 pub mod logs;
 pub mod mounts;
 pub mod pauses;
-pub mod restic;
+pub mod restic_memory;
 pub mod size;
 pub mod start_gate;
 mod storage;
@@ -21,7 +21,7 @@ mod swaps;
 pub mod temporary;
 mod verify;
 
-pub use self::disk::{blocking, content, rename, write_failure};
+pub use self::disk::{blocking, content, rename, space_of, write_failure};
 pub use self::identity::Absence;
 pub use self::storage::{Storage, StorageError, find, plain_folder, unverified_folder};
 pub use self::verify::Occasion;

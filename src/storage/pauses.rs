@@ -10,7 +10,7 @@ use tokio::sync::RwLock;
 
 use crate::disk::blocking;
 use muster_model::{Container, ContainerState, Health};
-use muster_swarm::write_private;
+use muster_os::write_private;
 
 /// File with the names.
 const FILE: &str = "paused.json";

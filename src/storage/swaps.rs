@@ -6,19 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::fs;
-use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{lock, remove_index, sync_parent};
 use crate::size::disk_usage;
 use muster_logic::host::disk_pressure::Space;
-use muster_swarm::write_private;
+use muster_os::write_private;
 use muster_sync::{Likeness, Mark, Pass, Progress, empty_folder, if_exists};
 
 const FILE: &str = "swaps.json";

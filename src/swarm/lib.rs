@@ -20,7 +20,6 @@
 
 mod clock;
 mod identity;
-mod key_files;
 mod removal_notice;
 mod subject;
 mod token;
@@ -64,7 +63,9 @@ pub use identity::{
 };
 pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
-pub use key_files::write_private;
+#[doc(hidden)]
+#[deprecated = "moved"]
+pub use muster_os::write_private;
 pub use paths::{HeartbeatLease, HeartbeatReply, Path, Paths, Route, wire};
 pub use remote::{Remote, RemoteError, reachable_members};
 pub use store::{Durability, Saved, Store, StoreError};

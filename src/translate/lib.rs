@@ -9,6 +9,10 @@ pub mod completion;
 mod deprecated;
 pub mod docker_run;
 pub mod extensions;
+#[doc(hidden)]
+pub mod replay;
+#[doc(hidden)]
+pub mod secret_detection;
 pub mod source;
 pub mod table;
 mod used_keys;

@@ -26,8 +26,8 @@ use muster_model::{
     Adoption, AdoptionStage, AppName, DockerRestart, Intent, MountSource, Protocol, ReplicaId,
     ReplicaStatus,
 };
+use muster_os::write_private;
 use muster_storage::{blocking, rename};
-use muster_swarm::write_private;
 
 const FILE: &str = "adoptions.json";
 /// Suffix for the names of old containers that are no longer needed.

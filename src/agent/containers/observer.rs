@@ -28,7 +28,6 @@ use crate::hosts::boot;
 use crate::monitoring::logs::mask_checks;
 use muster_docker::dynamic::Engine;
 use muster_docker::{EngineError, EngineInfo, Labelled};
-use muster_doctor::space_of;
 use muster_logic::core::Event;
 use muster_logic::host::disk_pressure::DiskPressure;
 use muster_logic::host::load::LoadAverage;
@@ -40,8 +39,8 @@ use muster_model::{
 use muster_monitoring::machine::LoadSampler;
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::timers::next_tick;
-use muster_storage::Storage;
 use muster_storage::pauses::PausedContainers;
+use muster_storage::{Storage, space_of};
 use muster_swarm::{Store, Transport};
 
 /// Interval of periodic observations, as the event stream may lose events.

@@ -147,7 +147,7 @@ impl Agent {
 /// Reports data disks that are full or nearly full.
 async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
     let check = |disk: String| {
-        let space = muster_doctor::space_of(disk.as_ref())?;
+        let space = muster_storage::space_of(disk.as_ref())?;
         let found = format!("{} MiB free for data on `{disk}`", space.free >> 20);
         let remedy = "free some space; `muster volume ls` lists the local copies";
         match space.low_watermark() {

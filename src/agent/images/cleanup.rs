@@ -12,12 +12,12 @@ use crate::event_loop::clock::wall_millis;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_docker::EngineError;
 use muster_docker::dynamic::Engine;
-use muster_doctor::space_of;
 use muster_logic::host::image_cleanup::{Cleanup, Policy};
 use muster_logic::placement::spare_images::is_built_image;
 use muster_logic::state::State;
 use muster_model::{AppName, WallSeconds, normal_reference};
-use muster_swarm::write_private;
+use muster_os::write_private;
+use muster_storage::space_of;
 
 /// How often unneeded images are removed, unless they are kept for a shorter time.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);

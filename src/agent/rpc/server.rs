@@ -12,6 +12,7 @@ use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
 use crate::hosts::witness::answer_probe;
 use crate::monitoring::alerts::send_test_local;
+use crate::volumes::files::file_error;
 use muster_api::ApiError;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
@@ -81,9 +82,11 @@ impl Agent {
                 reply(self.remove_local_images(cluster, &call.0).await)
             }
             Request::Volumes(_, reply) => reply(self.local_volumes(cluster).await),
-            Request::BrowseVolume(call, reply) => reply(self.storage.browse(&call.0).await),
+            Request::BrowseVolume(call, reply) => {
+                reply(self.storage.browse(&call.0.at, &call.0.filter).await.map_err(file_error))
+            }
             Request::ReadChunk(call, reply) => {
-                reply(self.storage.read_chunk(&call.at, call.offset).await)
+                reply(self.storage.read_chunk(&call.at, call.offset).await.map_err(file_error))
             }
             Request::RemoveVolumes(call, reply) => {
                 reply(self.remove_local_volumes(cluster, &call.0).await)

@@ -48,10 +48,10 @@ use muster_api::{
     Principal, RestoreApps, RestoreFiles, RestoreState, RestoreVolumes, ScheduleBackupTests,
     SetBackups, StoredChanged, VolumeBackupView, VolumeBackups, VolumeContent, VolumesRestored,
 };
+use muster_backups::restic::listing::InnerPath;
 use muster_backups::status;
 use muster_logic::core::{Core, Event};
 use muster_model::{HostBackups, Snapshot};
-use muster_storage::restic::listing::InnerPath;
 pub(crate) use muster_storage::temporary::original_of;
 use muster_views::preview::check_restored;
 

@@ -1,7 +1,6 @@
 //! Deletes data that was set aside when it is due. [`muster_logic::volumes::aside`] decides.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use tokio::time::Instant;
 use crate::cluster::Cluster;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_docker::dynamic::Engine;
-use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::host::disk_pressure::{DiskPressure, Space};
 use muster_logic::host::operation::Failure;
@@ -20,6 +18,7 @@ use muster_model::is_path_name;
 use muster_runtime::timers::tick;
 use muster_storage::aside::list;
 use muster_storage::copies::blocking;
+use muster_storage::space_of;
 
 /// How often this host looks for data that is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);

@@ -12,9 +12,8 @@ use super::local_host::LocalHost;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, CopyVolume, VolumeCopied};
-use muster_data_steps::{Host, incoming};
+use muster_data_steps::incoming;
 use muster_docker::CreateVolume;
-use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
@@ -31,7 +30,7 @@ use muster_model::{
 use muster_storage::aside::{Reason, set_aside};
 use muster_storage::folders::{ALREADY_EXISTS, Folders};
 use muster_storage::size::disk_usage;
-use muster_storage::{blocking, find, write_failure};
+use muster_storage::{blocking, find, space_of, write_failure};
 
 impl Agent {
     /// Copies a volume to this host.

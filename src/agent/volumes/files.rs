@@ -10,7 +10,7 @@ use muster_api::{
     ApiError, BrowseVolume, ErrorKind, Principal, VolumeContent, VolumeDownload, VolumePath,
 };
 use muster_logic::core::Core;
-use muster_storage::files;
+use muster_storage::files::{self, FileError};
 
 /// Timeout for a listing or a chunk from another host. Longer than that host waits for its disk.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,8 +21,9 @@ impl Agent {
         principal: &Principal,
         request: BrowseVolume,
     ) -> Result<VolumeContent, ApiError> {
-        files::validate(&request.at)?;
-        let (call, local) = (calls::BrowseVolume(request.clone()), self.storage.browse(&request));
+        files::validate(&request.at).map_err(file_error)?;
+        let call = calls::BrowseVolume(request.clone());
+        let local = self.storage.browse(&request.at, &request.filter);
         let result = self.read_volume(principal, &request.at, call, local).await;
         self.audit_read(principal, "browse", &request.at, result).await
     }
@@ -32,7 +33,7 @@ impl Agent {
         principal: &Principal,
         at: VolumePath,
     ) -> Result<VolumeDownload, ApiError> {
-        files::validate(&at)?;
+        files::validate(&at).map_err(file_error)?;
         let shared = (self.clone(), principal.clone(), at.clone());
         // Each chunk is authorized, so a download ends with the role.
         let read = move |offset| {
@@ -44,7 +45,8 @@ impl Agent {
                     .await
             }
         };
-        let result = files::download(read).await;
+        let result = files::download(read, file_error).await;
+        let result = result.map(|(size, chunks)| VolumeDownload { size, chunks });
         let outcome = result.as_ref().map(|_| ()).map_err(ApiError::clone);
         self.audit_read(principal, "download", &at, outcome).await.and(result)
     }
@@ -54,7 +56,7 @@ impl Agent {
         principal: &Principal,
         at: &VolumePath,
         call: C,
-        local: impl Future<Output = Result<C::Response, ApiError>>,
+        local: impl Future<Output = Result<C::Response, FileError>>,
     ) -> Result<C::Response, ApiError> {
         let (cluster, VolumePath { volume, host, .. }) = (self.cluster()?, at.clone());
         cluster
@@ -65,7 +67,7 @@ impl Agent {
         };
         let host = cluster.core.query(find).await??;
         if host == cluster.host {
-            return local.await;
+            return local.await.map_err(file_error);
         }
         self.call(&cluster, &host, &call, RPC_TIMEOUT).await.map_err(|error| {
             let error = ApiError::from(error);
@@ -89,4 +91,18 @@ impl Agent {
         let what = format!("volume {verb} {volume}:/{} on {host}", path.trim_start_matches('/'));
         self.audited(principal, what, result).await
     }
+}
+
+/// Converts an error for clients.
+pub(crate) fn file_error(error: FileError) -> ApiError {
+    let kind = match error {
+        FileError::Timeout(_) | FileError::InvalidChunk(_) => ErrorKind::Cluster,
+        FileError::InvalidText
+        | FileError::InvalidVolume(_)
+        | FileError::InvalidPath(_)
+        | FileError::NotPlain { .. }
+        | FileError::Unreadable { .. }
+        | FileError::Changed => ErrorKind::User,
+    };
+    ApiError { kind, message: error.to_string(), hint: error.hint().map(str::to_owned) }
 }

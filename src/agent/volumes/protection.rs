@@ -1,7 +1,7 @@
 //! Stores the settings of `volume protect`, measures data for its plan, and applies them to running apps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::DefaultHasher;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{ApiError, Principal, Protect, ProtectSync, ProtectionPlan, SubmitRequest};
 use muster_backups::definition::lost_data;
-use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_logic::volumes::protection::{self, Proposal, Survey};
@@ -24,6 +23,7 @@ use muster_storage::copies::{CopyLocation, part_of};
 use muster_storage::folders::{Folders, exists};
 use muster_storage::mounts::{MOUNT_TABLE, is_mount_point, mount_points};
 use muster_storage::size::disk_usage_while;
+use muster_storage::space_of;
 use muster_views::protection::{Measurement, plan, to_measure, updated};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

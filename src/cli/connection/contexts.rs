@@ -1,17 +1,17 @@
 //! Stores the contexts of the user in `$XDG_CONFIG_HOME/muster/contexts/NAME.json`. The files
 //! contain keys, so only the user can read them.
 
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
 use crate::errors::CliError;
 use muster_api::did_you_mean;
 use muster_model::HostId;
-use muster_swarm::{Credentials, write_private};
+use muster_os::write_private;
+use muster_swarm::Credentials;
 
 /// Version of the file format. Newer versions are rejected.
 const FORMAT_VERSION: u32 = 1;

@@ -2,7 +2,7 @@
 //! files that the Dockerfile cannot read. Builds nothing, and tolerates missing files: the build reports those.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
@@ -10,11 +10,12 @@ use sha2::{Digest, Sha256};
 
 use super::ignore::Ignore;
 use super::pack::{Source, read_ignore};
+use muster_compose::dockerfile_instructions;
 use muster_compose::project::{Build, Project};
-use muster_kubernetes::{dockerfile_instructions, is_secret_variable};
 use muster_model::clean_path;
 use muster_os::Stat;
 use muster_os::path::with_slashes;
+use muster_translate::secret_detection;
 
 /// Maximum depth of folders. Mounts can form a loop.
 const DEPTH_MAX: usize = 128;
@@ -132,7 +133,7 @@ impl Hasher<'_> {
     fn add_build(&mut self, project: &Project, build: &Build, depth: usize) {
         // A short hash of a weak password could be reversed.
         let args = build.args.iter().map(|(name, value)| {
-            (name, value.as_ref().filter(|value| !is_secret_variable(name, value)))
+            (name, value.as_ref().filter(|value| !secret_detection::is_variable(name, value)))
         });
         let Build { target, labels, platforms, network, extra_hosts, secrets, .. } = build;
         let options =

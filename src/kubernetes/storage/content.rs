@@ -7,9 +7,10 @@ use crate::draft::Draft;
 use crate::object::{EmptyDir, KeyToPath, Volume, VolumeMount};
 use crate::unit::Unit;
 use crate::workloads::pod::{Pod, content_volume};
-use crate::{Secrets, names, secret_detection};
+use crate::{Secrets, names};
 use muster_compose::project::VolumeMount as Mount;
 use muster_model::is_within;
+use muster_translate::secret_detection;
 
 /// The mode that Kubernetes gives these files by default.
 const DEFAULT_MODE: u32 = 0o644;

@@ -4,10 +4,11 @@
 use super::escape::literal;
 use super::replicas;
 use crate::draft::{Draft, list};
+use crate::names;
 use crate::network::rename;
 use crate::object::{EnvFrom, EnvSource, EnvVar, KeyRef, LocalName};
 use crate::unit::Unit;
-use crate::{names, secret_detection};
+use muster_translate::secret_detection;
 
 /// `envFrom` and `env` of a container. The latter takes precedence.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<EnvVar>) {

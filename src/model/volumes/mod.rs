@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_rules;
 pub(crate) mod backups;
+pub(crate) mod browse;
 pub(crate) mod data;
 pub(crate) mod folder_volumes;
 pub(crate) mod local_data;

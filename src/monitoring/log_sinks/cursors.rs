@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::formats::Entry;
-use muster_swarm::write_private;
+use muster_os::write_private;
 
 /// The time of the last line of standard output and standard error, by the short id of the container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use tokio::sync::OnceCell;
 use super::history::{History, Sample, Window};
 use muster_api::{MachineUsage, Series, TrendsView};
 use muster_model::{AppName, HostId};
-use muster_swarm::write_private;
+use muster_os::write_private;
 
 const FILE: &str = "trends.json";
 /// Maximum number of cached answers: enough for ten pages that each show an app and the hosts.

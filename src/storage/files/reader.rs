@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::{Chunk, Version};
 use crate::folders::Folders;
-use muster_api::{VolumeContent, VolumeEntry, VolumeEntryKind};
+use muster_model::{VolumeContent, VolumeEntry, VolumeEntryKind};
 use muster_sync::if_exists;
 
 /// Maximum number of entries in a response. A filter finds the others.

@@ -93,7 +93,7 @@ async fn download_has_one_whole_version_or_fails() {
     let start = async || {
         let path = path.clone();
         let read = move |offset| reader::chunk(&open(&path, "").unwrap(), offset).unwrap();
-        download(move |offset| std::future::ready(Ok(read(offset)))).await.unwrap().chunks
+        download(move |offset| std::future::ready(Ok(read(offset))), |error| error).await.unwrap().1
     };
     for size in [0, CHUNK_SIZE, CHUNK_SIZE + 1] {
         let content: Vec<u8> = (0..size).map(|n| (n % 251) as u8).collect();
@@ -104,5 +104,5 @@ async fn download_has_one_whole_version_or_fails() {
     fs::copy(&path, root.path().join("new")).unwrap();
     fs::rename(root.path().join("new"), &path).unwrap();
     let error = chunks.try_collect::<Vec<_>>().await.unwrap_err();
-    assert_eq!(error.message, "the file changed during the download");
+    assert_eq!(error.to_string(), "the file changed during the download");
 }

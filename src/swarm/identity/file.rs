@@ -7,8 +7,8 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use super::{Admission, HostKey, Identity, IdentityError, read_key};
-use crate::key_files::write_private;
 use crate::store::encryption::{Encryption, Purpose};
+use muster_os::write_private;
 
 /// The file in the data directory. A single file, so that a crash leaves either the old or the new identity.
 pub(super) const FILE: &str = "identity.json";

@@ -10,7 +10,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 
 use super::encryption::{Encryption, StateKey, recovery_hint};
 use crate::identity::{self, IdentityError};
-use crate::key_files::write_private;
+use muster_os::write_private;
 use muster_runtime::config::{DEFAULT_DATA_DIR, StateKeyChoice};
 use muster_runtime::telemetry::chain;
 

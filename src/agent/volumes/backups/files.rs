@@ -17,11 +17,11 @@ use muster_api::{
     ApiError, BackupDownload, BackupPath, ErrorKind, FilesRestored, RestoreFiles, VolumeContent,
 };
 use muster_backups::catalog;
+use muster_backups::restic::listing::InnerPath;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::volumes::backups::restore::{SnapshotSelector, choose};
 use muster_model::Snapshot;
 use muster_storage::graft::graft;
-use muster_storage::restic::listing::InnerPath;
 use muster_storage::start_gate::{STOP_TIMEOUT, await_all};
 use muster_storage::temporary::TempVolume;
 

@@ -1,6 +1,7 @@
 //! The commands of restic that muster uses.
 
 mod container;
+mod locks;
 
 use std::path::PathBuf;
 
@@ -14,16 +15,17 @@ use crate::cluster::Cluster;
 use crate::containers::tool::Tool;
 use crate::handle::Agent;
 use muster_api::{ApiError, VolumeContent, VolumeEntryKind};
+pub(super) use muster_backups::restic::errors::ResticError;
+use muster_backups::restic::files::NEW_KNOWN_HOSTS;
+use muster_backups::restic::listing::{self, InnerPath};
+pub(super) use muster_backups::restic::output::SavedSnapshot;
+use muster_backups::restic::output::Summary;
+use muster_backups::restic::{APP, HOST_ROOT, output};
 use muster_backups::retention::expired;
 use muster_backups::settings::Recovery;
 use muster_logic::volumes::backups::Source;
 use muster_model::{BackupSettings, Snapshot, WallSeconds, is_path_name};
-pub(super) use muster_storage::restic::errors::ResticError;
-use muster_storage::restic::files::NEW_KNOWN_HOSTS;
-use muster_storage::restic::listing::{self, InnerPath};
-pub(super) use muster_storage::restic::output::SavedSnapshot;
-use muster_storage::restic::output::Summary;
-use muster_storage::restic::{APP, HOST_ROOT, memory, output};
+use muster_storage::restic_memory;
 use muster_sync::SINGLE_FILE;
 
 const READ_CONFIG: [&str; 3] = ["cat", "config", "--no-lock"];
@@ -166,7 +168,7 @@ impl<'r> Restic<'r> {
         call.volume =
             Some((from.to_owned(), if is_file { format!("{path}/{SINGLE_FILE}") } else { path }));
         call.read_only = true;
-        call.usage = memory::measure(&self.agent.storage, from).await;
+        call.usage = restic_memory::measure(&self.agent.storage, from).await;
         call.activity = Some(format!("uploading volume `{name}`"));
         let output = self.run_to_end(&call).await?;
         let saved = Summary::parse(&output.stdout).ok_or_else(|| output.error())?;

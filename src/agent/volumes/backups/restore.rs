@@ -18,7 +18,6 @@ use muster_api::{ApiError, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_backups::catalog::mismatch;
 use muster_backups::history::{Doubts, entry, lacking};
 use muster_docker::CreateVolume;
-use muster_doctor::space_of;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::volumes::backups::restore::{
@@ -29,10 +28,9 @@ use muster_logic::volumes::snapshots::is_on_trial;
 use muster_model::{
     AppName, HostId, Record, RecordKey, Snapshot, VolumeSpec, WallSeconds, anonymous_service,
 };
-use muster_storage::start_gate::STOP_TIMEOUT;
-use muster_storage::start_gate::await_all;
+use muster_storage::start_gate::{STOP_TIMEOUT, await_all};
 use muster_storage::temporary::TempVolume;
-use muster_storage::unverified_folder;
+use muster_storage::{space_of, unverified_folder};
 use muster_views::preview::check_restored;
 
 /// Maximum wait until a host knows the revision that waits for its data.

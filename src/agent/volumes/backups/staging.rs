@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::Shutdown;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -15,10 +14,9 @@ use futures_util::FutureExt;
 use muster_sync::{Pass, Progress};
 
 use crate::cluster::Cluster;
-use muster_doctor::space_of;
 use muster_logic::core::{Event, Freeze};
-use muster_storage::blocking;
 use muster_storage::size::disk_usage;
+use muster_storage::{blocking, space_of};
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const FINAL_PASS_THRESHOLD: u64 = 64_000_000;

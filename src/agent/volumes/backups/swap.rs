@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,12 +13,12 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_logic::core::{Event, Freeze};
 use muster_model::WallSeconds;
+use muster_os::write_private;
 use muster_storage::aside::{Reason, set_folder_aside};
 use muster_storage::folders::Folders;
 use muster_storage::mounts::is_mount_point;
 use muster_storage::temporary::{self, TempVolume};
 use muster_storage::{blocking, content};
-use muster_swarm::write_private;
 
 /// File in the agent's folder that exists during a swap.
 const FILE: &str = "restore.json";

@@ -14,10 +14,10 @@ use muster_api::{ApiError, BackUp, BackupsChecked, BackupsTested, TestedBackup};
 use muster_backups::definition::{Definition, decode};
 use muster_backups::duties::due_tests;
 use muster_backups::settings::ClusterSettings;
-use muster_doctor::space_of;
 use muster_logic::core::Core;
 use muster_logic::volumes::backups::restore::sample;
 use muster_model::{AppName, HostBackups, Snapshot};
+use muster_storage::space_of;
 use muster_storage::temporary::TempVolume;
 
 /// Name of the temporary volume for test restores, without its suffix.

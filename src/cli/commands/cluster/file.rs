@@ -2,7 +2,7 @@
 //! atomic.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use age::secrecy::SecretString;
@@ -12,8 +12,8 @@ use crate::Context;
 use crate::errors::CliError;
 use muster_api::BACKUP_MAX;
 use muster_model::{Backup, BackupError};
+use muster_os::write_private;
 use muster_runtime::telemetry::chain;
-use muster_swarm::write_private;
 
 /// Work factor of scrypt, a power of two: an attempt to decrypt takes about a second and 256 MiB.
 const WORK_FACTOR: u8 = 18;

@@ -11,10 +11,10 @@ use super::options::{ExportFormat, ManifestArgs};
 use super::{folder, variants};
 use crate::args::ProjectArgs;
 use crate::errors::CliError;
-use muster_compose::Loaded;
 use muster_compose::project::{DependsOnCondition, Healthcheck, Project, Service};
+use muster_compose::{Loaded, dockerfile_instructions};
 use muster_files::context::digest;
-use muster_kubernetes::{Disk, Export, Format, Inputs, Options, convert, dockerfile_instructions};
+use muster_kubernetes::{Disk, Export, Format, Inputs, Options, convert};
 use muster_model::sha256_hex;
 use muster_runtime::subprocess;
 

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::ChartSource;
+use crate::names;
 use crate::workloads::escape;
-use crate::{names, secret_detection};
+use muster_translate::secret_detection;
 
 /// Variables in use.
 pub(super) struct Variables<'a> {

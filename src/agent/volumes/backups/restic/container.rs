@@ -8,14 +8,15 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
+use super::locks::Locks;
 use super::{Restic, ResticError, TOOL};
 use crate::containers::tool::ToolContainer;
+use muster_backups::restic::CACHE_PATH;
+use muster_backups::restic::files::{ENV_FILE, INPUT_FILE, files, secret_file};
+use muster_backups::restic::output::{Output, RunResult};
 use muster_docker::ExecOutput;
 use muster_model::{ContainerSpec, HealthSpec, Mount, MountSource, PullPolicy, is_path_name};
-use muster_storage::restic::files::{ENV_FILE, INPUT_FILE, files, secret_file};
-use muster_storage::restic::locks::Locks;
-use muster_storage::restic::output::{Output, RunResult};
-use muster_storage::restic::{CACHE_PATH, memory};
+use muster_storage::restic_memory;
 use muster_storage::size::DiskUsage;
 
 /// How long to wait for a locked repository. restic considers a lock stale after 30 minutes.
@@ -207,7 +208,7 @@ impl Restic<'_> {
         let output = if call.discards_output { " > /dev/null" } else { "" };
         let script = format!(". {ENV_FILE} && exec restic \"$@\"{input}{output}");
         let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
-        let environment = environment.iter().chain(memory::variables(call.usage));
+        let environment = environment.iter().chain(restic_memory::variables(call.usage));
         ContainerSpec {
             image: settings.image.clone(),
             // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees

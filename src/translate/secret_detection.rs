@@ -111,13 +111,14 @@ pub fn is_variable(name: &str, value: &str) -> bool {
 /// Secrets of a project that are long and odd enough to be looked for inside other values, by the
 /// bytes that they begin with.
 #[derive(Debug, Default)]
-pub(super) struct SecretValues(BTreeMap<[u8; SECRET_LEN_MIN], BTreeSet<String>>);
+pub struct SecretValues(BTreeMap<[u8; SECRET_LEN_MIN], BTreeSet<String>>);
 
 /// The fewest bytes of such a secret.
 const SECRET_LEN_MIN: usize = 8;
 
 impl SecretValues {
-    pub(super) fn collect(project: &Project) -> Self {
+    /// Finds the secrets among the variables of a project and of its services.
+    pub fn collect(project: &Project) -> Self {
         let services = project.services.values();
         let of_services = services.flat_map(|service| {
             let set = service.environment.iter();
@@ -139,7 +140,7 @@ impl SecretValues {
     }
 
     /// Whether a script or a file of settings has one of these or another secret in it.
-    pub(super) fn are_revealed_by(&self, text: &str) -> bool {
+    pub fn are_revealed_by(&self, text: &str) -> bool {
         self.occur_in(text)
             || text
                 .lines()
@@ -148,7 +149,7 @@ impl SecretValues {
     }
 
     /// Whether a text has one in it.
-    pub(super) fn occur_in(&self, text: &str) -> bool {
+    pub fn occur_in(&self, text: &str) -> bool {
         let text = text.as_bytes();
         !self.0.is_empty()
             && (0..text.len()).any(|at| {
@@ -222,7 +223,7 @@ fn can_be_secret(value: &str) -> bool {
 }
 
 /// Whether a text holds `scheme://user:password@`.
-pub(super) fn has_password(text: &str) -> bool {
+fn has_password(text: &str) -> bool {
     text.match_indices("://").any(|(at, _)| {
         let rest = &text[at + 3..];
         let end = rest.find(['/', ' ', '"', '\'', '?', '#', ',']).unwrap_or(rest.len());
@@ -232,7 +233,7 @@ pub(super) fn has_password(text: &str) -> bool {
 }
 
 /// Whether a file is a secret, by its path and its content.
-pub(super) fn is_file(path: &str, content: &[u8]) -> bool {
+pub fn is_file(path: &str, content: &[u8]) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let lower = name.to_ascii_lowercase();
     let text = String::from_utf8_lossy(content);

@@ -11,11 +11,11 @@ const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60);
 
 /// The locks of a repository by id, and when each was first seen.
 #[derive(Debug, Default)]
-pub struct Locks(BTreeMap<String, Instant>);
+pub(super) struct Locks(BTreeMap<String, Instant>);
 
 impl Locks {
     /// Takes the output of `restic list locks`. Returns true if there are locks, and none of them is being renewed.
-    pub fn are_stale(&mut self, listed: &str, now: Instant) -> bool {
+    pub(super) fn are_stale(&mut self, listed: &str, now: Instant) -> bool {
         let since = |id: &str| (id.to_owned(), self.0.get(id).copied().unwrap_or(now));
         self.0 = listed.split_whitespace().map(since).collect();
         self.0

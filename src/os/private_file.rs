@@ -1,4 +1,4 @@
-//! Writing files that contain keys.
+//! Replaces a file that only its owner may read, such as a key.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -21,11 +21,11 @@ pub fn write_private(temp_path: &Path, path: &Path, text: &[u8]) -> io::Result<(
         return Err(error);
     }
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    muster_os::sync_folder(folder.unwrap_or(Path::new(".")))
+    crate::sync_folder(folder.unwrap_or(Path::new(".")))
 }
 
 fn write_and_rename(temp_path: &Path, path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = muster_os::create_private(temp_path)?;
+    let mut file = crate::create_private(temp_path)?;
     file.write_all(text)?;
     file.sync_all()?;
     std::fs::rename(temp_path, path)

@@ -3,8 +3,6 @@
 pub mod errors;
 pub mod files;
 pub mod listing;
-pub mod locks;
-pub mod memory;
 pub mod output;
 
 /// The app in the labels of its containers and temporary volumes. No app can have this name.
