@@ -214,7 +214,7 @@ conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=com
 	@tests/bench/conform.sh
 
 # Optimises the core, with debug assertions on or off. Its dependencies are those of the other tests.
-simulate = $(CARGO) test --workspace --locked --test sim $(foreach crate,sim model logic gossip reconcile scaling, \
+simulate = $(CARGO) test --workspace --locked --test sim $(foreach crate,sim model logic gossip reconcile, \
 	$(foreach setting,opt-level=2 debug-assertions=$(1),--config profile.dev.package.muster-$(crate).$(setting)))
 
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5

@@ -204,8 +204,7 @@ fn every_file_has_a_module_doc() {
 #[test]
 fn logic_has_no_side_effects() {
     let mut found = Vec::new();
-    for source in sources(&["src/data", "src/gossip", "src/logic", "src/reconcile", "src/scaling"])
-    {
+    for source in sources(&["src/data", "src/gossip", "src/logic", "src/reconcile"]) {
         for word in FORBIDDEN_IN_LOGIC {
             found.extend(source.lines_with(word));
         }

@@ -1044,7 +1044,6 @@ SECTIONS { .text.hot : {
 .text._ZN14muster_runtime10supervisor10Supervisor2*
 .text._ZN14muster_runtime6*
 .text._ZN14muster_runtime8messages7receive17ha*
-.text._ZN14muster_scaling5*
 .text._ZN14muster_storage6pauses16PausedContainers4*
 .text._ZN14muster_storage6pauses16PausedContainers5*
 .text._ZN14muster_storage7folders7Folders3a*

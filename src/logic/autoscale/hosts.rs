@@ -1,7 +1,7 @@
 //! Adds and removes hosts through the provider: decides which requests to make, on which host to run them, and how to
 //! react to responses. Does not run the program, and reads no clock.
 //!
-//! [`muster_scaling::provider`] defines requests and responses, `snapshot` extracts the input from the cluster's state, and `step`
+//! `provider` defines requests and responses, `snapshot` extracts the input from the cluster's state, and `step`
 //! continues an operation in progress.
 
 mod snapshot;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use self::snapshot::{ClusterSnapshot, machine};
 use self::step::need_key;
+pub use crate::autoscale::provider::{FleetAction, ProviderRequest, Reply, Verb};
 pub use crate::deprecated::host_autoscaler::*;
 use crate::membership::coordinator::weight;
 use crate::view::{ClusterView, HostView};
@@ -19,7 +20,6 @@ use muster_model::{
     Availability, FLEET_DECISIONS, Fleet, FleetDecision, FleetStage, FleetStep, HostId, HostNeed,
     Liveness, Moment, Provider, WallSeconds,
 };
-pub use muster_scaling::provider::{FleetAction, ProviderRequest, Reply, Verb};
 
 /// Initial pause after a failure; doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_secs(30);

@@ -2,10 +2,10 @@
 
 use super::recommender::recommended;
 use super::{live_reports, peaks_of, service_replicas};
+pub use crate::autoscale::sizer::{Need, Needs, Sizer, carried_on, is_capped, with_sizes};
 use crate::view::ClusterView;
 use muster_model::{AppName, Peak, ServiceName};
 pub use muster_reconcile::limits::{fits, reserve, resize, size_spec};
-pub use muster_scaling::sizer::{Need, Needs, Sizer, carried_on, is_capped, with_sizes};
 
 /// Returns the demand of a service's replicas, as reported by hosts.
 ///

@@ -1,12 +1,12 @@
 //! Readings of rules from the reports of hosts.
 
 use super::{Basis, Reading, readings, rounded};
+use crate::autoscale::testing::{cpu, each, jobs, queue, rule, rules};
 use crate::testing::{Cluster, app, deployment, host, host_number, revision};
 use muster_model::{
     Autoscale, Fetched, Liveness, Measured, MeasuredReplica, RecordBody, RecordKey, ScaleMetric,
     ScaleTarget, ServiceName,
 };
-use muster_scaling::testing::{cpu, each, jobs, queue, rule, rules};
 
 /// Three hosts, each with a replica of `web` with the given CPU usage.
 fn cluster(cpus: [Option<f64>; 3]) -> Cluster {

@@ -1,12 +1,12 @@
 //! The input of vertical scaling, and the resulting limits of containers.
 
 use super::*;
+use crate::autoscale::testing::{MIB, size, vertical_rules};
 use crate::testing::{Cluster, app, deployment, host, host_number, revision};
 use muster_model::{
     Capacity, ContainerSpec, Limits, Measured, MeasuredReplica, MemoryLimit, Resize, Resources,
     Size, Usage,
 };
-use muster_scaling::testing::{MIB, size, vertical_rules};
 
 mod of_a_cluster {
     use super::*;

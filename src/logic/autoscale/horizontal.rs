@@ -4,22 +4,12 @@
 //! a missing metric counts as a request for the current number, so that the service does not shrink as soon as the
 //! metric is back. And a manually chosen number is kept for the duration of the window.
 //!
-//! Knows no cluster, and does not measure, start or stop anything: `recommendation` evaluates each rule, [`usage`]
-//! turns counters into rates, [`recommender`] turns peaks into limits, and [`sizer`] decides when to apply them.
-
-pub mod provider;
-mod recommendation;
-pub mod recommender;
-pub mod sizer;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
-pub mod usage;
-mod window;
+//! Knows no cluster, and does not measure, start or stop anything. `recommendation` evaluates each rule.
 
 use std::time::Duration;
 
-pub use self::recommendation::{Reading, advise, aim, amount, describe_reading, describe_target};
-use self::window::Window;
+use super::recommendation::{Reading, advise, describe_reading};
+use super::window::Window;
 use muster_model::{
     Autoscale, Moment, Replicas, Revision, ScaleBehavior, ScaleDecision, ScaleRule, Scaling,
     Select, ServiceName, StepSize, TargetChange, WallSeconds,

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::recommender::SAFETY_FACTOR;
+use super::recommender::SAFETY_FACTOR;
 use muster_model::{
     Bounds, Deployment, Life, Moment, Revision, ServiceName, Size, SizeDecision, Sizing, Vertical,
     WallSeconds,

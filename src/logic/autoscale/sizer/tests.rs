@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{MIB, size, vertical_rules};
+use crate::autoscale::testing::{MIB, size, vertical_rules};
 
 const WINDOW: Duration = Duration::from_secs(60);
 

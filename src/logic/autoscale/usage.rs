@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
+pub use crate::deprecated::usage::*;
 use muster_model::{AppName, Moment, ReplicaId, ServiceName, Usage};
 
 /// Maximum number of measurements to keep per object.

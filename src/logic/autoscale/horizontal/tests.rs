@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{cpu, each, jobs, queue, rule, rules};
+use crate::autoscale::testing::{cpu, each, jobs, queue, rule, rules};
+use crate::autoscale::{Reading, advise};
 use muster_model::{Basis, ManualReplicas, ScaleMetric, ScaleStep, ScaleTarget};
 
 fn missing() -> Reading {
