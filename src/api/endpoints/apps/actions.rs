@@ -3,8 +3,6 @@
 mod draft;
 mod editor;
 mod images;
-mod problems;
-mod replay;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +13,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::draft::{Draft, open_running, request};
-pub use self::problems::{FileProblem, ProblemSeverity};
 use crate::handler::RequestContext;
 use crate::handler::bodies::with_body;
 use crate::redact::ids::resolve;
@@ -24,6 +21,7 @@ use crate::{
     SubmitRequest, edits,
 };
 use muster_model::{AppName, Held, Hold, Intent, RevisionId, ServiceName};
+pub use muster_translate::replay::{FileProblem, ProblemSeverity};
 
 endpoints! {
     routes {

@@ -1,6 +1,6 @@
 //! The result of an action, before it is planned or submitted.
 
-use super::problems::FileProblem;
+use super::FileProblem;
 use crate::{ApiError, Backend, Change, SubmitRequest, edits};
 use muster_model::{AppName, Revision, SealedRevision, WallSeconds};
 

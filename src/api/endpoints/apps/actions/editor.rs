@@ -1,12 +1,14 @@
-//! Deploys text from the editor: a pasted Compose file, or changes to the stored files of an app.
+//! Authorizes text from the editor: a pasted Compose file, or changes to the stored files of an app.
+//! [`muster_translate::replay`] checks and translates it.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use data_encoding::BASE64;
+use tokio::sync::Semaphore;
 
 use super::draft::{Draft, request};
-use super::replay::{Replay, Replayed, pasted};
+use crate::edits::{self, ApplyOptions};
 use crate::endpoints::apps::sources::check_not_from_git;
 use crate::endpoints::apps::stored::{secret_sources, visible_variables};
 use crate::handler::RequestContext;
@@ -16,9 +18,14 @@ use crate::{
 };
 use muster_model::{AppName, AppSource, HostId, Intent, Revision, Role};
 use muster_swarm::Caller;
+use muster_translate::Translation;
+use muster_translate::replay::{Replay, Replayed, pasted};
 
 /// Maximum size of all text in a request, in bytes.
 const TEXT_MAX: usize = 1 << 20;
+
+/// Allows one translation at a time, since a large one takes a core and some memory.
+static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
 
 /// Deploys a Compose file that needs no other files than its `.env`.
 pub(super) async fn paste(
@@ -37,7 +44,7 @@ pub(super) async fn paste(
     let remote =
         is_new || cx.backend.source(app, CURRENT_SOURCE).await.is_ok_and(|view| view.source.remote);
     let source = AppSource { remote, ..pasted(compose, env) };
-    let replayed = replay_for(cx, &cx.permissions, app).await?.run(source).await?;
+    let replayed = run(replay_for(cx, &cx.permissions, app).await?, source).await?;
     Ok(draft(replayed))
 }
 
@@ -62,12 +69,12 @@ pub(super) async fn edit(
     let deployed = cx.backend.revision_at(app, stored.revision.as_str()).await?;
     let mut replay = replay_for(cx, &cx.permissions, app).await?;
     replay.deployed = Some(deployed);
-    let before = replay.clone().run(view.source.clone()).await?;
+    let before = run(replay.clone(), view.source.clone()).await?;
     if let Some(author) = stored.source.member.as_deref().filter(|_| member.is_none()) {
         check_member_files(cx, author, &stored, &replay, before.revision).await?;
     }
     replay.builds = before.builds;
-    let mut after = replay.run(with_changes(view, files, variables)?).await?;
+    let mut after = run(replay, with_changes(view, files, variables)?).await?;
     let mut withheld = stored.source.files;
     withheld.retain(|_, file| member.is_some_and(|name| file.shared_with(name).is_some()));
     after.source.files.append(&mut withheld);
@@ -114,7 +121,7 @@ async fn check_member_files(
     });
     let theirs = replay_for(cx, &author.me(&*cx.backend).await?, &replay.app).await?;
     let theirs = Replay { secrets: theirs.secrets, ..replay.clone() };
-    let revision = theirs.run(stored.for_member(member).source).await?.revision;
+    let revision = run(theirs, stored.for_member(member).source).await?.revision;
     let reason = match revision {
         None => "they are invalid".to_owned(),
         Some(_) if revision != unchanged => {
@@ -145,6 +152,29 @@ async fn replay_for(
 ) -> Result<Replay, ApiError> {
     let secrets = secret_sources(visible_variables(me, cx.backend.variables().await?));
     Ok(Replay { app: app.clone(), secrets, deployed: None, builds: None })
+}
+
+async fn run(replay: Replay, source: AppSource) -> Result<Replayed, ApiError> {
+    let permit = TRANSLATION_LOCK.acquire().await;
+    let work = move || {
+        let _turn = permit;
+        replay.check(source, like_up)
+    };
+    let checked = tokio::task::spawn_blocking(work).await;
+    checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))?
+}
+
+fn like_up(
+    translation: &Translation,
+    source: &AppSource,
+    host: Option<&str>,
+) -> Result<Revision, ApiError> {
+    let options = ApplyOptions { may_complete: source.may_complete, ..ApplyOptions::default() };
+    let mut revision = options.revision(translation, None, false)?;
+    if let Some(host) = host {
+        edits::pin_to(host, &mut revision);
+    }
+    Ok(revision)
 }
 
 fn check_size(n_bytes: usize) -> Result<(), ApiError> {

@@ -1,7 +1,7 @@
 //! Updates the services whose tag has moved, like `muster up --pull always`.
 
 use super::draft::{Draft, open_running, request};
-use super::problems::{ProblemSeverity, problem};
+use super::{FileProblem, ProblemSeverity};
 use crate::handler::RequestContext;
 use crate::{ApiError, PullImage};
 use muster_model::{AppName, PullPolicy};
@@ -20,7 +20,15 @@ pub(super) async fn update(
             continue;
         };
         let mut report = |severity, text: &str| {
-            problems.push(problem(severity, format!("`{name}`: {text}"), None, None));
+            let message = format!("`{name}`: {text}");
+            problems.push(FileProblem {
+                severity,
+                message,
+                hint: None,
+                file: None,
+                line: None,
+                column: None,
+            });
         };
         match (&found.problem, &found.digest, found.checked) {
             (Some(text), ..) => report(ProblemSeverity::Warning, text),

@@ -1,49 +1,48 @@
 //! Checks and translates an [`AppSource`]. Its author may have no access to this host, so it can read neither the
 //! host's files nor the agent's environment.
 
-use tokio::sync::Semaphore;
+mod problems;
 
-use super::problems::{
-    FileProblem, PLACEHOLDER_DIR, PLACEHOLDER_ROOT, ProblemSeverity, from_diagnostic, from_note,
-};
-use crate::ApiError;
-use crate::edits::{self, ApplyOptions};
+pub use self::problems::{FileProblem, ProblemSeverity};
+use self::problems::{PLACEHOLDER_DIR, PLACEHOLDER_ROOT, from_diagnostic, from_note};
+use crate::{Build, LocationIndex, Note, Translation, Verdict, source};
 use muster_compose::Loaded;
 use muster_compose::secrets::SecretSources;
 use muster_model::{
     AppName, AppSource, Deployment, HostId, Revision, SealedRevision, SourceKind, WallSeconds,
     is_stored_id, is_within, relative_to,
 };
-use muster_translate::{Build, LocationIndex, Note, Translation, Verdict, source};
-
-/// Allows one translation at a time, since a large one takes a core and some memory.
-static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
 
 /// What a source is translated with.
 #[derive(Clone)]
-pub(super) struct Replay {
-    pub(super) app: AppName,
-    pub(super) secrets: SecretSources,
+pub struct Replay {
+    /// The app.
+    pub app: AppName,
+    /// The secret variables that the files may use.
+    pub secrets: SecretSources,
     /// The revision that the source belongs to. It has the built images and the decrypted variables and files.
-    pub(super) deployed: Option<SealedRevision>,
+    pub deployed: Option<SealedRevision>,
     /// The builds before an edit; `None` if they are the same, or unknown.
-    pub(super) builds: Option<Vec<Build>>,
+    pub builds: Option<Vec<Build>>,
 }
 
+/// Makes the revision from a translation, its source, and the name of the host that all services must run on.
+pub type Builder<E> = fn(&Translation, &AppSource, Option<&str>) -> Result<Revision, E>;
+
 /// A translated source.
-pub(super) struct Replayed {
+pub struct Replayed {
     /// Most serious first.
-    pub(super) problems: Vec<FileProblem>,
+    pub problems: Vec<FileProblem>,
     /// `None` if a problem is an error.
-    pub(super) revision: Option<Revision>,
+    pub revision: Option<Revision>,
     /// The source to store.
-    pub(super) source: AppSource,
+    pub source: AppSource,
     /// `None` if it does not load.
-    pub(super) builds: Option<Vec<Build>>,
+    pub builds: Option<Vec<Build>>,
 }
 
 /// Returns the source of a Compose file and its `.env`.
-pub(super) fn pasted(compose: &str, env: &str) -> AppSource {
+pub fn pasted(compose: &str, env: &str) -> AppSource {
     let files =
         [("compose.yaml", SourceKind::Compose, compose), (".env", SourceKind::Variables, env)];
     let files = files.map(|(name, kind, text)| {
@@ -59,19 +58,14 @@ pub(super) fn pasted(compose: &str, env: &str) -> AppSource {
 }
 
 impl Replay {
-    pub(super) async fn run(self, source: AppSource) -> Result<Replayed, ApiError> {
-        let permit = TRANSLATION_LOCK.acquire().await;
-        let work = move || {
-            let _turn = permit;
-            self.check(source)
-        };
-        let checked = tokio::task::spawn_blocking(work).await;
-        checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))?
-    }
-
-    fn check(&self, source: AppSource) -> Result<Replayed, ApiError> {
+    /// Loads and translates a source. `build` applies the options of `muster up`.
+    ///
+    /// # Errors
+    ///
+    /// Those of `build`. Mistakes in the files are `problems` of the result.
+    pub fn check<E>(&self, source: AppSource, build: Builder<E>) -> Result<Replayed, E> {
         let mut replayed = match source::load(&self.app, &source, &self.secrets) {
-            Ok(loaded) => self.translate(loaded, source)?,
+            Ok(loaded) => self.translate(loaded, source, build)?,
             Err(failed) => {
                 let problems = failed.diagnostics.iter().map(from_diagnostic).collect();
                 Replayed { problems, revision: None, source, builds: None }
@@ -83,7 +77,12 @@ impl Replay {
         Ok(replayed)
     }
 
-    fn translate(&self, mut loaded: Loaded, mut source: AppSource) -> Result<Replayed, ApiError> {
+    fn translate<E>(
+        &self,
+        mut loaded: Loaded,
+        mut source: AppSource,
+        build: Builder<E>,
+    ) -> Result<Replayed, E> {
         let containers = self.deployments().flat_map(Deployment::containers);
         let values = containers.flat_map(|container| &container.secret_variables.values);
         for (id, value) in values.filter(|(id, _)| !is_stored_id(id)) {
@@ -96,9 +95,9 @@ impl Replay {
         // Bind mounts stay on their host, whichever one serves the editor. The rest is filled in on submit.
         let host = self.deployed.as_ref().map_or(HostId::new(""), |it| it.origin.host.clone());
         let (remote, command, at) = (source.remote, String::new(), WallSeconds(0));
-        let context = muster_translate::Context { host, remote, command, at };
+        let context = crate::Context { host, remote, command, at };
         let (project, places) = (&loaded.project, LocationIndex::of(&loaded));
-        let mut translation = muster_translate::translate(project, &context);
+        let mut translation = crate::translate(project, &context);
         let mut missing = self.reuse_images(&loaded, &source, &mut translation);
         missing.extend(self.check_mounts(&source, &translation));
         let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
@@ -118,16 +117,11 @@ impl Replay {
             }
             source.folders.extend(used.folders);
         }
-        let options = ApplyOptions { may_complete: source.may_complete, ..ApplyOptions::default() };
-        let mut revision = options.revision(&translation, None, false)?;
+        let pinned = project.environment.get(source::HOST_VARIABLE).filter(|it| !it.is_empty());
+        let mut revision = build(&translation, &source, pinned.map(String::as_str))?;
         // Backups include the folders that are mounted from there.
         let has_binds = revision.all_deployments().any(|(_, deployment)| deployment.has_binds());
         revision.data.folder = (has_binds && is_on_host(&source)).then(|| source.directory.clone());
-        if let Some(host) =
-            project.environment.get(source::HOST_VARIABLE).filter(|it| !it.is_empty())
-        {
-            edits::pin_to(host, &mut revision);
-        }
         Ok(Replayed {
             problems,
             revision: Some(revision),
@@ -241,7 +235,9 @@ mod tests {
         let (app, secrets) = (AppName::new("shop"), SecretSources::default());
         let replay = Replay { app, secrets, deployed: None, builds: None };
         let source = AppSource { remote: true, ..pasted(&format!("{WEB}{more}"), env) };
-        let Replayed { problems, revision, .. } = replay.check(source).unwrap();
+        let Replayed { problems, revision, .. } = replay
+            .check::<()>(source, |translation, _, _| Ok(translation.revision.clone()))
+            .unwrap();
         (problems, revision)
     }
 

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::{Note, Verdict};
 use muster_compose::{Diagnostic, Location, Severity};
-use muster_translate::{Note, Verdict};
 
 /// Stands in for the project folder of a pasted file. It is nested, so that `../media` is not the hosts' `/media`.
 pub(super) const PLACEHOLDER_DIR: &str = "/project-folder/_/_/_/_/_";
@@ -65,7 +65,7 @@ pub(super) fn from_diagnostic(diagnostic: &Diagnostic) -> FileProblem {
     problem(severity, diagnostic.message.clone(), diagnostic.hint.clone(), location)
 }
 
-pub(super) fn problem(
+fn problem(
     severity: ProblemSeverity,
     message: String,
     hint: Option<String>,
