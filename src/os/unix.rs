@@ -1,4 +1,4 @@
-//! Files and processes on Linux and macOS. `windows.rs` has the same items.
+//! Files and processes on Linux and macOS. `windows.rs` has the same items, except those for agents.
 
 use std::fs::{DirBuilder, File, Metadata};
 use std::io;
@@ -96,6 +96,7 @@ pub fn kill_group(leader: u32) {
 }
 
 /// Returns the free and the total bytes of the file system of a folder, or `None` if they cannot be determined.
+#[cfg(target_os = "linux")]
 pub fn disk_space(folder: &Path) -> Option<(u64, u64)> {
     let system = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(system.f_frsize);

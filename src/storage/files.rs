@@ -118,7 +118,7 @@ impl Storage {
                 crate::plain_folder(self, volume).await.map_err(|reason| FileError::NotPlain {
                     volume: volume.clone(),
                     host: host.clone(),
-                    reason: format!("{reason}"),
+                    reason,
                 })?;
             let (storage, inner, is_folder) = (self.clone(), path.clone(), is_path_name(volume));
             let read = crate::blocking(move || {
