@@ -20,6 +20,8 @@ mod macros;
 pub mod access;
 pub mod admission;
 pub mod builds;
+#[doc(hidden)]
+pub mod cause;
 pub mod client;
 pub mod console;
 pub mod edits;

@@ -6,17 +6,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, FollowItem, HostNote};
+pub use crate::cause::STOPPING;
+use crate::cause::{CONNECTION_LOST, Cause};
 pub use crate::deprecated::wire::*;
 use muster_docker::BoxStream;
 
 /// Maximum length of a line in a stream. A log line has at most 64 KiB, and escaping may expand a byte to six. BuildKit
 /// splits its progress at about 1 MiB, and Base64 adds a third.
 const LINE_MAX: usize = 2 * 1024 * 1024;
-
-/// Last error in a stream when the agent stops.
-pub const STOPPING: &str = "the agent is stopping";
-/// Start of the error for a broken connection.
-const CONNECTION_LOST: &str = "the stream from the agent was interrupted";
 
 /// A line of a streamed response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -74,9 +71,8 @@ pub fn lines<T: Send + 'static>(
 }
 
 /// Returns true if a stream ended because its agent stopped or the connection broke, so that it can be resumed.
-/// Compares messages, because agents send no error code for this.
 pub fn is_disconnect(error: &ApiError) -> bool {
-    error.message == STOPPING || error.message.starts_with(CONNECTION_LOST)
+    Cause::of(error) == Some(Cause::Disconnected)
 }
 
 struct Reader<S> {

@@ -79,8 +79,7 @@ pub fn present(
     is_accepted: bool,
 ) -> RestoredApp {
     let has_data = catalog.snapshots.iter().any(|one| one.is_data() && one.apps.contains(app));
-    let was_restored =
-        view.state.revisions(app).any(|(_, it)| it.origin.command.starts_with(RESTORE_COMMAND));
+    let was_restored = view.state.revisions(app).any(|(_, it)| it.origin.kind().is_restore());
     let message = match view.state.winner(app).and_then(|winner| lost_data(view, winner)) {
         Some(data) => Some(format!("it is deployed, but the host of {} is gone", describe(&data))),
         None if has_data && !was_restored && !is_accepted => {

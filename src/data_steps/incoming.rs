@@ -4,7 +4,7 @@
 use crate::host::{Content, Host, Place};
 use muster_docker::CreateVolume;
 use muster_logic::volumes::moves::incoming;
-use muster_model::{Failure, VolumeSpec, is_path_name};
+use muster_model::{Failure, VOLUME_EXISTS, VolumeSpec, is_path_name};
 
 /// Returns true if a volume has a temporary one. A volume of the user with that name has other labels.
 pub async fn exists(host: &impl Host, volume: &CreateVolume) -> Result<bool, Failure> {
@@ -52,7 +52,7 @@ pub async fn reserve(host: &impl Host, volume: &CreateVolume) -> Result<String, 
         // An entry for an empty or deleted folder must not pass for the complete copy.
         host.release(name).await?;
     } else if host.exists(name).await? {
-        return Err(format!("this host already has a volume `{name}`").into());
+        return Err(format!("this host {VOLUME_EXISTS} `{name}`").into());
     }
     create(host, volume).await
 }

@@ -23,3 +23,7 @@ impl From<String> for Failure {
         Self { reason, no_room: false, waits: false }
     }
 }
+
+/// Part of the reason when a host refuses to receive a volume because it has one of that name. All versions send this text.
+#[doc(hidden)]
+pub const VOLUME_EXISTS: &str = "already has a volume";

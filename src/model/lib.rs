@@ -29,6 +29,8 @@ mod url;
 
 pub use self::apps::adoption::*;
 pub use self::apps::autoscale::*;
+#[doc(hidden)]
+pub use self::apps::command::*;
 pub use self::apps::deployment::*;
 pub use self::apps::gang::*;
 pub use self::apps::hold::*;
@@ -100,7 +102,7 @@ pub use self::volumes::snapshots::*;
 pub use self::volumes::standby::*;
 pub use self::volumes::standby_rules::*;
 pub use self::volumes::sync::*;
-pub use failure::Failure;
+pub use failure::{Failure, VOLUME_EXISTS};
 pub use ids::*;
 pub use network::*;
 pub use path::*;

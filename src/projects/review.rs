@@ -8,7 +8,7 @@ use crate::locks::{self, Locks};
 use crate::owners::Owners;
 use muster_api::{Advice, Refusal};
 use muster_logic::state::State;
-use muster_model::{Intent, Origin, Revision, RevisionId, ServiceName};
+use muster_model::{CommandKind, Intent, Origin, Revision, RevisionId, ServiceName};
 
 /// Maximum number of refusals for one revision.
 const REFUSALS_MAX: usize = 100;
@@ -111,7 +111,9 @@ fn moves_data(state: &State, requested: &Revision) -> bool {
             || !new.replica_data.iter().all(is_known)
     });
     let is_copy = stored().any(|it| it.origin == requested.origin);
-    is_new_host && has_paths || has_new_order || command.starts_with("volume ") && !is_copy
+    is_new_host && has_paths
+        || has_new_order
+        || CommandKind::of(command).is_about_volumes() && !is_copy
 }
 
 pub(crate) fn may_not_use(what: &str) -> String {

@@ -114,12 +114,9 @@ impl Storage {
         let work = async {
             // The semaphore is never closed. A read holds its permit until the disk responds.
             let permit = Arc::clone(&self.read_permits).acquire_owned().await;
-            let root =
-                crate::plain_folder(self, volume).await.map_err(|reason| FileError::NotPlain {
-                    volume: volume.clone(),
-                    host: host.clone(),
-                    reason,
-                })?;
+            let root = crate::plain_folder(self, volume).await.map_err(|reason| {
+                FileError::NotPlain { volume: volume.clone(), host: host.clone(), reason }
+            })?;
             let (storage, inner, is_folder) = (self.clone(), path.clone(), is_path_name(volume));
             let read = crate::blocking(move || {
                 let _permit = permit;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use muster_logic::state::State;
-use muster_model::{AUTO_UPDATE_COMMAND, AppName, Deployment, SealedRevision, ServiceName};
+use muster_model::{AppName, CommandKind, Deployment, SealedRevision, ServiceName};
 
 /// Returns the stored revisions of an app, newest first.
 pub fn history<'s>(state: &'s State, app: &AppName) -> Vec<&'s SealedRevision> {
@@ -14,7 +14,7 @@ pub fn history<'s>(state: &'s State, app: &AppName) -> Vec<&'s SealedRevision> {
 
 /// Returns true if a policy has submitted a revision.
 pub fn is_automatic(revision: &SealedRevision) -> bool {
-    revision.origin.command.starts_with(AUTO_UPDATE_COMMAND)
+    revision.origin.kind() == CommandKind::AutoUpdate
 }
 
 /// Returns why the cluster has rolled back the spec that a service has in a revision.

@@ -13,7 +13,7 @@ use crate::version::Step;
 use muster_api::{OutdatedImages, ServiceImage};
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
-use muster_model::{Intent, PROTECT_COMMAND, SealedRevision, WallSeconds};
+use muster_model::{CommandKind, Intent, SealedRevision, WallSeconds};
 use muster_views::format_age;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -144,8 +144,9 @@ pub fn failures(state: &State) -> Vec<Finding> {
         if plan.undone.is_empty() {
             continue;
         }
-        let is_change =
-            |it: &&SealedRevision| !it.origin.is_rollback() && it.origin.command != PROTECT_COMMAND;
+        let is_change = |it: &&SealedRevision| {
+            !it.origin.is_rollback() && it.origin.kind() != CommandKind::Protect
+        };
         let Some(last) =
             history(state, app).into_iter().find(is_change).filter(|it| is_automatic(it))
         else {

@@ -6,11 +6,8 @@ use crate::pulled;
 use crate::services::ImageName;
 use muster_logic::state::State;
 use muster_model::{
-    ContainerSpec, ImageSource, ONE_OFF_LABEL, Revision, ServiceName, normal_reference,
+    CommandKind, ContainerSpec, ImageSource, ONE_OFF_LABEL, Revision, ServiceName, normal_reference,
 };
-
-/// Commands whose revision comes from the Compose file. The others do not use the digests of `muster pull`.
-const FILE_COMMANDS: [&str; 4] = ["up", "create", "plan", "apply"];
 
 /// Returns the name of a host that would downgrade services with the next `up`, because its version is older.
 pub fn outdated_host(state: &State) -> Option<&str> {
@@ -22,8 +19,16 @@ pub fn resolve(state: &State, revision: &mut Revision) {
     if revision.origin.is_rollback() {
         return;
     }
-    let command = revision.origin.command.split(' ').next().unwrap_or_default();
-    let (app, is_from_file) = (revision.app.clone(), FILE_COMMANDS.contains(&command));
+    // Only commands that read the Compose file use the digests of `muster pull`.
+    let is_from_file = matches!(
+        revision.origin.kind(),
+        CommandKind::Up(_)
+            | CommandKind::Rehearsal
+            | CommandKind::Create(_)
+            | CommandKind::Plan
+            | CommandKind::Apply(_)
+    );
+    let app = revision.app.clone();
     // An older host would drop the label with the next `up`, and so replace the container.
     let may_label = outdated_host(state).is_none();
     for (service, deployment) in revision.all_deployments_mut() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use muster_api::{Advice, Refusal, SubmitRequest};
+use muster_api::{Advice, Refusal};
 use muster_logic::view::ClusterView;
 use muster_model::{Intent, Revision, Waiting};
 
@@ -10,7 +10,7 @@ use muster_model::{Intent, Revision, Waiting};
 pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> {
     let origin = &requested.origin;
     let is_from_file = origin.host.as_str().is_empty();
-    let is_deliberate = is_from_file || SubmitRequest::may_discard_lost_data(&origin.command);
+    let is_deliberate = is_from_file || origin.kind().may_discard_lost_data();
     let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),

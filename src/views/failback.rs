@@ -16,7 +16,7 @@ use muster_api::{Advice, ReplicaView, did_you_mean};
 use muster_logic::placement::schedule::{Load, Request, rejection};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::{has_acted_on, is_taken_over};
-use muster_logic::volumes::moves::{self, COMMAND_PREFIX};
+use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::{DataSet, Proposal, Survey};
 use muster_model::{
     AppName, Deployment, Held, HostId, Liveness, PreferredHost, ReplicaId, Revision,
@@ -283,8 +283,7 @@ impl Subject<'_> {
     fn is_overruled(&self, takeover: &Takeover, to: &HostId) -> bool {
         let revisions = self.view.state.revisions(&self.set.leader).map(|(_, revision)| revision);
         let later = revisions.filter(|revision| revision.sequence() > takeover.sequence);
-        let mut orders =
-            later.filter_map(|it| it.origin.command.strip_prefix(COMMAND_PREFIX)?.rsplit_once(' '));
+        let mut orders = later.filter_map(|it| it.origin.kind().moved());
         orders
             .any(|(name, host)| self.set.data.contains_key(name) && host != self.view.host_name(to))
     }

@@ -8,9 +8,7 @@ use muster_logic::volumes::snapshots::sources::Sources;
 use muster_logic::volumes::snapshots::{
     SnapshotError, check_restorable, other_users, restorable_part,
 };
-use muster_model::{
-    AUTO_UPDATE_COMMAND, AUTOMATIC_SUFFIX, AppName, HostId, Plan, SealedRevision, SnapshotOrder,
-};
+use muster_model::{AppName, CommandKind, HostId, Plan, SealedRevision, SnapshotOrder};
 
 /// Converts an error for clients.
 pub fn refusal(error: &SnapshotError) -> ApiError {
@@ -50,13 +48,12 @@ pub(super) fn status(revision: &SealedRevision, plan: Option<&Plan>) -> Option<S
 
 /// Describes the failed update that the current revision of an app has undone.
 pub fn automatic_rollback(view: &ClusterView<'_>, app: &AppName) -> Option<String> {
-    let winner =
-        view.state.winner(app).filter(|one| one.origin.command.ends_with(AUTOMATIC_SUFFIX))?;
+    let winner = view.state.winner(app).filter(|one| one.origin.kind().is_automatic_rollback())?;
     let plan = view.plans.get(app).filter(|plan| plan.revision == *winner.id())?;
     let progress = plan.snapshot.as_ref().filter(|progress| !progress.is_active())?;
     let reason = winner.parents.iter().find_map(|failed| plan.undone.get(failed))?;
     let mut failed = winner.parents.iter().filter_map(|id| view.state.revision(app, id));
-    let is_by_policy = failed.any(|one| one.origin.command.starts_with(AUTO_UPDATE_COMMAND));
+    let is_by_policy = failed.any(|one| one.origin.kind() == CommandKind::AutoUpdate);
     let data = match (&winner.origin.snapshot, &progress.failure) {
         // The policy reports that, with the image.
         (Some(SnapshotOrder::Restore(_)), None) if is_by_policy => return None,

@@ -5,7 +5,7 @@ use muster_api::{
     Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest, ValueGrant,
 };
 use muster_logic::state::State;
-use muster_model::{AppName, AppSource, Intent};
+use muster_model::{AppName, AppSource, CommandKind, Intent};
 
 /// Returns the files of a revision. For a removed app, the current ones are those that it last ran with.
 ///
@@ -48,7 +48,8 @@ pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), A
         // to the app.
         let is_from_file =
             request.folder.is_some() || request.revision.origin.host.as_str().is_empty();
-        request.source = (is_from_file && request.command != "run").then(Box::default);
+        request.source = (is_from_file && CommandKind::of(&request.command) != CommandKind::Run)
+            .then(Box::default);
         return Ok(());
     };
     if !source.fits() {
@@ -66,8 +67,9 @@ pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), A
 
 /// Returns the source that a rollback restores. `None` for other commands.
 pub fn restored(state: &State, app: &AppName, command: &str) -> Option<AppSource> {
-    let sequence =
-        command.strip_prefix("rollback to ")?.split(|c: char| !c.is_ascii_digit()).next()?;
+    let CommandKind::Rollback { to: Some(sequence), .. } = CommandKind::of(command) else {
+        return None;
+    };
     let target = history::find(state, app, sequence).ok();
     Some(target.and_then(|it| state.source_of(it)).map(|(_, source)| source).unwrap_or_default())
 }

@@ -6,14 +6,17 @@ use std::time::{Duration, Instant};
 
 use crate::api::Api;
 use crate::move_set::{MoveSet, MovedVolume};
-use muster_api::client::ClientError::{self, Refused};
+use muster_api::cause::Cause;
+use muster_api::client::ClientError::Refused;
 use muster_api::{
     Advice, ApiError, ClusterVolumes, CopyVolume, MovePlan, MoveScope, MoveStatus, Node,
     PlanPreview, SubmitRequest, VolumeCopied, did_you_mean, edits,
 };
 use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::is_host_path;
-use muster_model::{AppName, Revision, SealedRevision, ServiceName, WallSeconds, is_path_name};
+use muster_model::{
+    AppName, MOVE_COMMAND, Revision, SealedRevision, ServiceName, WallSeconds, is_path_name,
+};
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const CUTOVER_BYTES: u64 = 64_000_000;
@@ -122,7 +125,7 @@ impl<'a> VolumeMove<'a> {
         }
         let add_hint = |error| {
             match error {
-            Refused(error) if !replace && error.message.contains("already has a volume") => {
+            Refused(error) if !replace && Cause::of(&error) == Some(Cause::VolumeExists) => {
                 Refused(error.hint(format!(
                     "`muster volume mv --replace` replaces the copy on host `{}`, and keeps it for 7 days",
                     self.to.name
@@ -158,7 +161,7 @@ impl<'a> VolumeMove<'a> {
             let message = format!("the volumes of app `{app}` changed during the copy");
             return Err(refusal(message, "start the move again"));
         }
-        let command = format!("{}{} {}", moves::COMMAND_PREFIX, self.volume, self.to.name);
+        let command = format!("{}{} {}", MOVE_COMMAND, self.volume, self.to.name);
         let now = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
         let mut ordered =
             edits::with_origin(edits::open(&current).map_err(Refused)?, &command, now);

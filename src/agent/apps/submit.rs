@@ -37,7 +37,7 @@ use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
 
 use muster_model::{
-    HANDOVER_COMMAND, Intent, ProjectRole, RESTORE_COMMAND, Revision, RevisionId, SealedRevision,
+    CommandKind, Intent, ProjectRole, RESTORE_COMMAND, Revision, RevisionId, SealedRevision,
     WallSeconds, limits,
 };
 use muster_monitoring::spans;
@@ -72,7 +72,7 @@ impl Agent {
         if request.command.len() > COMMAND_MAX {
             return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
         }
-        if request.command.starts_with(RESTORE_COMMAND) {
+        if CommandKind::of(&request.command).is_restore() {
             return Err(ApiError::user(format!(
                 "`command` must not begin with `{RESTORE_COMMAND}`"
             )));
@@ -82,7 +82,7 @@ impl Agent {
             if request.snapshot.is_some() {
                 return Err(forbidden("only operators can use `--snapshot` and `--with-data`"));
             }
-            if request.command.starts_with("volume ") {
+            if CommandKind::of(&request.command).is_about_volumes() {
                 return Err(forbidden("only operators can move or protect volumes"));
             }
             principal.me(self).await?.require_submit(&request.revision)?;
@@ -94,7 +94,7 @@ impl Agent {
             }
             request.expected = request.expected.or(current);
         }
-        if request.command == HANDOVER_COMMAND {
+        if CommandKind::of(&request.command) == CommandKind::Serve {
             handover::check_permitted(principal)?;
             let revision = request.revision.clone();
             cluster

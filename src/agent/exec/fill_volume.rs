@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::chown;
 use std::path::Path;
 
 use tokio::sync::mpsc;
@@ -14,9 +14,9 @@ use super::KEEPALIVE_INTERVAL;
 use super::copy::archive_stream;
 use crate::volumes::local_host::LocalHost;
 use muster_api::{ApiError, FillVolume, Frame, Frames};
-use muster_data_steps::{Content, Host, Place, incoming};
+use muster_data_steps::{Content, Place, incoming};
 use muster_docker::CreateVolume;
-use muster_model::{Failure, VolumeSpec, is_path_name};
+use muster_model::{Failure, VOLUME_EXISTS, VolumeSpec, is_path_name};
 use muster_storage::{blocking, find, write_failure};
 
 /// A new volume and its user.
@@ -73,7 +73,7 @@ async fn create(
     if host.exists(name).await? {
         let has_files = host.content(Place::Volume(name)).await? == Content::Files;
         if has_files || !incoming::has_content(&host, volume).await? {
-            return Err(format!("this host already has a volume `{name}`").into());
+            return Err(format!("this host {VOLUME_EXISTS} `{name}`").into());
         }
         // The agent was stopped before it could move the files there.
         host.remove(name).await?;

@@ -14,6 +14,7 @@ use crate::hosts::witness::answer_probe;
 use crate::monitoring::alerts::send_test_local;
 use crate::volumes::files::file_error;
 use muster_api::ApiError;
+use muster_api::cause::UNKNOWN_REQUEST;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
 use muster_model::HostId;
@@ -34,9 +35,7 @@ impl Agent {
             }
             Err(error) => {
                 tracing::warn!(%from, %error, "cannot decode a request");
-                encode_refusal(&ApiError::cluster(
-                    "unknown request; this host runs an older version",
-                ))
+                encode_refusal(&ApiError::cluster(UNKNOWN_REQUEST))
             }
         }
     }

@@ -6,6 +6,7 @@ use crate::access::projects::confine;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::peer_call::PeerCall;
+use muster_api::cause::Cause;
 use muster_api::{
     ApiError, BrowseVolume, ErrorKind, Principal, VolumeContent, VolumeDownload, VolumePath,
 };
@@ -71,8 +72,7 @@ impl Agent {
         }
         self.call(&cluster, &host, &call, RPC_TIMEOUT).await.map_err(|error| {
             let error = ApiError::from(error);
-            // The only word that all releases use for an unknown request.
-            let is_unknown = error.kind == ErrorKind::Cluster && error.message.contains(" older");
+            let is_unknown = Cause::of(&error) == Some(Cause::UnknownRequest);
             if is_unknown { muster_views::too_old(&at.host) } else { error }
         })
     }

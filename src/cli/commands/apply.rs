@@ -22,7 +22,7 @@ use muster_api::PlanPreview;
 use muster_api::client::Client;
 use muster_api::edits::ApplyOptions;
 use muster_compose::has_project;
-use muster_model::{AppName, Intent, ServiceName, SharedNetworks, start_order};
+use muster_model::{AppName, CommandKind, Intent, ServiceName, SharedNetworks, start_order};
 
 /// Interval between checks for changed files with `--watch`.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -244,9 +244,12 @@ async fn orphaned_apps(
         }
         let history = client.history(&app.app).await?;
         // Other commands, such as `scale`, do not affect where an app comes from.
-        let last = history
-            .iter()
-            .filter(|revision| revision.command == "up" || revision.command.starts_with("apply "));
+        let last = history.iter().filter(|revision| {
+            matches!(
+                CommandKind::of(&revision.command),
+                CommandKind::Up(None) | CommandKind::Apply(Some(_))
+            )
+        });
         if last
             .max_by_key(|revision| revision.sequence)
             .is_some_and(|revision| revision.command == command)

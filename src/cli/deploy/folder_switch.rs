@@ -13,8 +13,8 @@ use crate::ui::terminal;
 use muster_api::SilentHost;
 use muster_api::client::Client;
 use muster_model::{
-    AppName, ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId, Revision,
-    ServiceName, VolumeSpec, clean_path, is_path_name, is_within, split_reference,
+    AppName, CommandKind, ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId,
+    Revision, ServiceName, VolumeSpec, clean_path, is_path_name, is_within, split_reference,
 };
 use muster_updates::databases;
 use muster_views::engine_requests::anonymous_names;
@@ -148,7 +148,7 @@ async fn silent_host(
 fn shared_databases(old: Option<&Revision>, wanted: &DesiredApp) -> Vec<String> {
     let file = &wanted.translation.revision;
     // The host keeps a run from starting a second server.
-    if file.origin.command == "run" {
+    if file.origin.kind() == CommandKind::Run {
         return Vec::new();
     }
     let Some(mut merged) = old.filter(|_| !wanted.selected.is_empty()).cloned() else {

@@ -18,9 +18,7 @@ use muster_api::client::{Client, ClientError};
 use muster_api::{
     AppDetail, AppProgress, AppSummary, ReplicaView, RevisionView, SnapshotStatus, Submitted,
 };
-use muster_model::{
-    AUTOMATIC_SUFFIX, AppName, Intent, PROTECT_COMMAND, ServiceName, SnapshotStage, Stage,
-};
+use muster_model::{AppName, CommandKind, Intent, ServiceName, SnapshotStage, Stage};
 
 /// Polling interval.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -164,7 +162,7 @@ pub(crate) async fn follow(
                     && let Some(command) = automatic_successor(client, goal).await
                 {
                     submitted.revision = detail.summary.revision.clone();
-                    is_undone |= command.ends_with(AUTOMATIC_SUFFIX);
+                    is_undone |= CommandKind::of(&command).is_automatic_rollback();
                 }
                 let goal = &Goal { submitted: &submitted, ..*goal };
                 let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
@@ -249,7 +247,8 @@ async fn automatic_successor(
     let mut later = client.history(app).await.ok()?;
     later.retain(|one| one.sequence >= submitted.sequence && one.revision != submitted.revision);
     let is_automatic = |one: &RevisionView| {
-        (one.command == PROTECT_COMMAND || one.command.ends_with(AUTOMATIC_SUFFIX))
+        let kind = CommandKind::of(&one.command);
+        (kind == CommandKind::Protect || kind.is_automatic_rollback())
             && one.sequence > submitted.sequence
     };
     later.iter().all(is_automatic).then(|| later.pop()).flatten().map(|next| next.command)

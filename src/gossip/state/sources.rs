@@ -7,14 +7,12 @@ use data_encoding::BASE64;
 
 use super::{HISTORY_MAX, State};
 use muster_model::{
-    AppName, AppSource, SealedRevision, StoredChange, StoredInfo, StoredKind, StoredName,
-    WallSeconds, sha256_hex,
+    AppName, AppSource, CommandKind, SealedRevision, StoredChange, StoredInfo, StoredKind,
+    StoredName, WallSeconds, sha256_hex,
 };
 
 /// Enough for the history, the current revision, the source that the oldest one inherits, and a conflict.
 const N_SLOTS: u64 = HISTORY_MAX + 3;
-/// Commands whose revision comes from Compose files.
-const FILE_COMMANDS: [&str; 4] = ["up", "create", "adopt", "apply"];
 const REVISION_LABEL: &str = "revision";
 const SEQUENCE_LABEL: &str = "sequence";
 
@@ -42,7 +40,14 @@ impl State {
             let earlier = slots.iter().rfind(|slot| slot.sequence < ancestor.sequence())?;
             // Its own files have not arrived, or an older version has dropped them.
             let origin = &ancestor.origin;
-            if origin.is_rollback() || FILE_COMMANDS.contains(&origin.command.as_str()) {
+            let is_from_files = matches!(
+                origin.kind(),
+                CommandKind::Up(None)
+                    | CommandKind::Create(None)
+                    | CommandKind::Apply(None)
+                    | CommandKind::Adopt
+            );
+            if origin.is_rollback() || is_from_files {
                 return None;
             }
             match ancestor.parents.first().and_then(|parent| self.revision(app, parent)) {

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use crate::plan::targets::{deployments_of, spec_of};
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, BehindProxy, Deployment, HANDOVER_COMMAND, HostId, Intent, Plan, Protocol,
-    PublishedPort, Revision, Route, RouteOrigin, SealedRevision, WEB_PORTS,
+    AppName, BehindProxy, CommandKind, Deployment, HostId, Intent, Plan, Protocol, PublishedPort,
+    Revision, Route, RouteOrigin, SERVE_COMMAND, SealedRevision, WEB_PORTS,
 };
 
 /// Returns true for a route that comes from the labels of another proxy.
@@ -60,7 +60,7 @@ pub(crate) fn behind_proxy(
     rivals: &[&Plan],
 ) -> BehindProxy {
     let is_new = previous.is_none_or(|plan| plan.revision != *revision.id());
-    let is_handover = is_new && revision.origin.command == HANDOVER_COMMAND;
+    let is_handover = is_new && revision.origin.kind() == CommandKind::Serve;
     let mut behind = BehindProxy::default();
     if !is_handover && revision.intent != Intent::RemoveWithVolumes {
         for plan in previous.iter().chain(rivals) {
@@ -104,7 +104,7 @@ pub fn explanation(view: &ClusterView<'_>, app: &AppName) -> Option<String> {
         Some(_) => "another app publishes port 80 or 443".to_owned(),
         None => format!(
             "the app has run behind another reverse proxy, which may add a login; to serve them \
-             without that proxy, run `muster {HANDOVER_COMMAND} {app}`"
+             without that proxy, run `muster {SERVE_COMMAND} {app}`"
         ),
     };
     Some(format!(

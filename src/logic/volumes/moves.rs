@@ -23,13 +23,14 @@ pub use self::protocol::{RequestId, Step, Task};
 pub use crate::legacy::moves::{arrivals, planned};
 use crate::placement::locate::{own_data_of, sharing};
 use crate::view::ClusterView;
+#[doc(hidden)]
+#[deprecated = "moved"]
+pub use muster_model::MOVE_COMMAND as COMMAND_PREFIX;
 use muster_model::{
     AppName, Deployment, HostId, Placement, Reach, ReplicaData, Revision, SealedRevision,
     ServiceName, SetMove, VolumeSpec,
 };
 
-/// Start of the command of a revision that moves a volume. The volume and the host follow.
-pub const COMMAND_PREFIX: &str = "volume mv ";
 /// Suffix for the name of the volume that receives a copy until it is complete.
 const INCOMING_SUFFIX: &str = ".incoming";
 
@@ -165,7 +166,7 @@ impl Move {
 
 /// Returns the volume or path that the command of a submitted revision moves. A copy of a stored revision moves none.
 pub(super) fn requested<'r>(view: &ClusterView<'_>, revision: &'r Revision) -> Option<&'r str> {
-    let (name, _host) = revision.origin.command.strip_prefix(COMMAND_PREFIX)?.rsplit_once(' ')?;
+    let (name, _host) = revision.origin.kind().moved()?;
     view.state
         .revisions(&revision.app)
         .all(|(_, stored)| stored.origin != revision.origin)

@@ -15,7 +15,7 @@ use super::handover::{awaits_takeover, handover};
 use super::{last_run, moves, running};
 use crate::view::ClusterView;
 use muster_model::{
-    AUTOMATIC_SUFFIX, AppName, DataSnapshot, HostId, Intent, Liveness, Plan, Revision,
+    AUTOMATIC_SUFFIX, AppName, CommandKind, DataSnapshot, HostId, Intent, Liveness, Plan, Revision,
     SealedRevision, SnapshotOrder, SnapshotProgress, SnapshotReport, SnapshotRequest,
     SnapshotStage, Stage, WallSeconds, is_path_name,
 };
@@ -154,7 +154,7 @@ pub fn check_change(view: &ClusterView<'_>, next: &Revision) -> Result<(), Snaps
     let Some((plan, current)) = found.filter(|_| next.intent == Intent::Run) else { return Ok(()) };
     let Some(SnapshotOrder::Take(snapshot)) = &current.origin.snapshot else { return Ok(()) };
     // After `down`, the default of `rollback` is the version on trial.
-    let repeats = next.origin.command == format!("rollback to {}", current.sequence);
+    let repeats = matches!(next.origin.kind(), CommandKind::Rollback { to: Some(to), is_plain: true, .. } if to == current.sequence.to_string());
     if next.origin.is_rollback() && !repeats {
         return Ok(());
     }

@@ -8,7 +8,8 @@ use super::removal::{Removal, spared};
 use crate::placement::locate::{LocateInput, locate};
 use crate::testing::{Cluster, app, deployment, host, host_number, revision, volume};
 use muster_model::{
-    DataCopy, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision, WallSeconds,
+    DataCopy, HostId, HostStandbys, Intent, MOVE_COMMAND, Origin, Revision, SealedRevision,
+    WallSeconds,
 };
 
 const DATA: &str = "shop_data";
@@ -30,7 +31,7 @@ fn placed(sequence: u64, from: Option<usize>, to: usize) -> Revision {
     let placement = &mut all.deployments.get_mut(&"db".into()).unwrap().placement;
     (placement.data_from, placement.data_host) = (from.map(host), Some(host(to)));
     if from.is_some() {
-        all.origin.command = format!("{}{DATA} h{to}", moves::COMMAND_PREFIX);
+        all.origin.command = format!("{}{DATA} h{to}", MOVE_COMMAND);
     }
     all
 }

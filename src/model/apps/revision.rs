@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppData, AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec,
-    REHEARSAL_COMMAND, REHEARSAL_SUFFIX, RevisionId, ServiceName, SnapshotOrder, VolumeSpec,
-    WallSeconds, run_name,
+    AppData, AppName, CommandKind, Deployment, FileSpec, Hold, HostId, Job, NetworkName,
+    NetworkSpec, REHEARSAL_SUFFIX, RevisionId, ServiceName, SnapshotOrder, VolumeSpec, WallSeconds,
+    run_name,
 };
 
 /// An immutable desired state of an app. Stored and sent as a [`SealedRevision`](crate::SealedRevision), which contains
@@ -47,7 +47,8 @@ pub struct Revision {
 impl Revision {
     /// Returns true if it rehearses the update of another app. Any other command turns it into an ordinary app.
     pub fn is_rehearsal(&self) -> bool {
-        self.origin.command == REHEARSAL_COMMAND && self.app.as_str().ends_with(REHEARSAL_SUFFIX)
+        self.origin.kind() == CommandKind::Rehearsal
+            && self.app.as_str().ends_with(REHEARSAL_SUFFIX)
     }
 
     /// Returns the deployment or job with this name.
@@ -140,8 +141,14 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// Returns what its command means.
+    #[doc(hidden)]
+    pub fn kind(&self) -> CommandKind<'_> {
+        CommandKind::of(&self.command)
+    }
+
     /// Returns true for a rollback, whether manual or automatic.
     pub fn is_rollback(&self) -> bool {
-        self.command.starts_with("rollback")
+        matches!(self.kind(), CommandKind::Rollback { .. })
     }
 }

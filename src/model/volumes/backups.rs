@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Fired, Intent, Revision, Schedule, WallSeconds, is_path_name};
+use crate::{AppName, CommandKind, Fired, Intent, Revision, Schedule, WallSeconds, is_path_name};
 
 /// Default image with restic.
 pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
@@ -350,8 +350,8 @@ impl Revision {
     /// Returns the command that continues a restore, if this revision only places the app so that its data can be
     /// restored. All its services are stopped, and it accepts no change except its removal.
     pub fn unfinished_restore(&self) -> Option<&str> {
-        let command = self.origin.command.strip_suffix(AWAITS_RESTORE_SUFFIX);
-        command.filter(|command| command.starts_with(RESTORE_COMMAND) && self.intent == Intent::Run)
+        let CommandKind::Restore { unfinished } = self.origin.kind() else { return None };
+        unfinished.filter(|_| self.intent == Intent::Run)
     }
 }
 

@@ -6,10 +6,9 @@ use muster_api::{ApiError, ErrorKind, RolloutDecision};
 use muster_logic::state::State;
 use muster_logic::volumes::moves::{self, Move};
 use muster_model::{
-    AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
-    ManualReplicas, PROTECT_COMMAND, Phase, Plan, RESTORE_COMMAND, ReplicaStatus, Revision,
-    RevisionId, Rollout, RolloutOrder, SealedRevision, ServiceName, SnapshotOrder, Stage,
-    WallSeconds,
+    AppName, CommandKind, ContainerRequest, Deployment, Fact, GangStage, HostId, Intent,
+    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
+    SealedRevision, ServiceName, SnapshotOrder, Stage, WallSeconds,
 };
 
 /// Opens a submitted revision so that it can be changed.
@@ -115,7 +114,8 @@ pub fn next_revision(
         requested.parents = Vec::new();
         return Ok(Some(requested));
     };
-    if !options.command.starts_with(RESTORE_COMMAND) && requested.intent == Intent::Run {
+    let kind = CommandKind::of(options.command);
+    if !kind.is_restore() && requested.intent == Intent::Run {
         check_restored(winner)?;
     }
     carry_over_rollouts(state, winner, &mut requested, options)?;
@@ -138,7 +138,7 @@ pub fn next_revision(
         && requested.all_deployments().any(|(_, deployment)| deployment.has_binds());
     // Fields of the winner that this version cannot read may differ.
     let same = winner.open().is_ok_and(|winner| winner == same);
-    let hands_over = options.command == HANDOVER_COMMAND
+    let starts_serving = kind == CommandKind::Serve
         && state.plan(&requested.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
     let restores = matches!(options.snapshot, Some(SnapshotOrder::Restore(_)))
         || winner.unfinished_restore().is_some();
@@ -146,9 +146,8 @@ pub fn next_revision(
     let is_undone = |one: &Move| {
         state.plan(&one.app).is_some_and(|plan| plan.pins.get(&one.spec.name) != Some(&one.to))
     };
-    let repeats = options.command.starts_with(moves::COMMAND_PREFIX)
-        && moves::ordered(winner).iter().any(is_undone);
-    if same && conflicts.is_empty() && !moved && !hands_over && !restores && !repeats {
+    let repeats = kind.moved().is_some() && moves::ordered(winner).iter().any(is_undone);
+    if same && conflicts.is_empty() && !moved && !starts_serving && !restores && !repeats {
         return Ok(None);
     }
     Ok(Some(requested))
@@ -159,7 +158,7 @@ fn only_protects(state: &State, winner: &SealedRevision, expected: &RevisionId) 
     let before = state
         .revision(&winner.app, expected)
         .filter(|before| winner.parents == [before.id().clone()]);
-    winner.origin.command == PROTECT_COMMAND
+    winner.origin.kind() == CommandKind::Protect
         && before.is_some()
         && differences(before, winner).is_empty()
 }

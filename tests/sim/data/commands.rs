@@ -18,8 +18,8 @@ use muster_logic::volumes::witness::RENEWAL_INTERVAL;
 use muster_logic::volumes::{folders, last_run, moves};
 use muster_model::{
     AUTOMATIC_SUFFIX, AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life,
-    Liveness, PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest, SealedRevision,
-    StandbyRules, Variant,
+    Liveness, MOVE_COMMAND, PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest,
+    SealedRevision, StandbyRules, Variant,
 };
 use muster_views::history;
 use muster_views::protection::move_plan;
@@ -293,7 +293,7 @@ impl Model {
                 &source,
             )?;
         }
-        let command = format!("{}{name} h{}", moves::COMMAND_PREFIX, to + 1);
+        let command = format!("{}{name} h{}", MOVE_COMMAND, to + 1);
         let mut ordered = revision.open().expect("it has this version");
         moves::order(&mut ordered, &revision, name, &source, &target);
         self.submit(at, ordered, &command)?;
@@ -327,7 +327,7 @@ impl Model {
             let volume = CreateVolume { app: current.app.to_string(), key, spec };
             self.world.begin_move(to, &volume, &source)?;
         }
-        let command = format!("{}{VOLUME} h{}", moves::COMMAND_PREFIX, to + 1);
+        let command = format!("{}{VOLUME} h{}", MOVE_COMMAND, to + 1);
         self.edit(at, App::Shop, &command, |all| {
             moves::order(all, &current, VOLUME, &source, &target)
         })?;

@@ -3,7 +3,7 @@
 use muster_api::{Advice, ApiError, Principal, forbidden};
 use muster_logic::ingress::proxies::{has_label_routes, is_from_labels, is_web_port, proxy_app};
 use muster_logic::view::ClusterView;
-use muster_model::{HANDOVER_COMMAND, Revision};
+use muster_model::{Revision, SERVE_COMMAND};
 
 /// Checks that somebody may hand sites over to the ingress.
 ///
@@ -14,7 +14,7 @@ pub(super) fn check_permitted(principal: &Principal) -> Result<(), ApiError> {
     if principal.member().is_none() {
         return Ok(());
     }
-    let message = format!("permission denied: only operators may run `muster {HANDOVER_COMMAND}`");
+    let message = format!("permission denied: only operators may run `muster {SERVE_COMMAND}`");
     Err(forbidden(message).hint("ask an operator"))
 }
 

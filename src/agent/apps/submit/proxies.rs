@@ -13,7 +13,7 @@ use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::ingress::proxies::has_label_routes;
-use muster_model::{HANDOVER_COMMAND, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
+use muster_model::{CommandKind, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
 
 /// Polling interval while the facts of a host are on their way.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,7 +30,7 @@ impl Agent {
             return Ok(());
         }
         let (app, is_handover) =
-            (revision.app.clone(), revision.origin.command == HANDOVER_COMMAND);
+            (revision.app.clone(), revision.origin.kind() == CommandKind::Serve);
         let hosts = cluster.core.query(move |core| match core.state().winner(&app) {
             Some(current) if runs_labels(current) && !is_handover => Vec::new(),
             Some(_) | None => live_members(core),

@@ -14,7 +14,8 @@ use crate::handler::bodies::{json, parse, read_with_revision};
 use crate::redact::{alias, are_hidden_from, without_guesses};
 use crate::{ApiError, RolloutDecision};
 use muster_model::{
-    AppName, AppSource, HostId, ProjectRole, Revision, RevisionId, SealedRevision, SnapshotRequest,
+    AppName, AppSource, CommandKind, HostId, ProjectRole, Revision, RevisionId, SealedRevision,
+    SnapshotRequest,
 };
 
 endpoints! {
@@ -79,7 +80,7 @@ impl PlanPreview {
 impl SubmitRequest {
     /// Returns true if a command may continue without the data of a removed host.
     pub fn may_discard_lost_data(command: &str) -> bool {
-        matches!(command, "up" | "down")
+        CommandKind::of(command).may_discard_lost_data()
     }
 
     /// Creates a request that submits this revision for a command.

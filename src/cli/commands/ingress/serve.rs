@@ -7,7 +7,7 @@ use crate::deploy::load;
 use crate::deploy::submit::{Wait, apply};
 use crate::errors::{CliError, CliResult, Outcome};
 use muster_api::{SubmitRequest, edits};
-use muster_model::{AppName, HANDOVER_COMMAND};
+use muster_model::{AppName, SERVE_COMMAND};
 
 /// Maximum time until the cluster has applied the change. It starts no container.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,8 +28,8 @@ pub(super) async fn run(args: ServeArgs, context: &Context) -> CliResult {
     let (app, client) = (AppName::new(args.app), context.client());
     let current = client.revision(&app).await?;
     edits::check_running(&current)?;
-    let revision = load::with_origin(load::edit_revision(&current)?, HANDOVER_COMMAND);
-    let request = SubmitRequest::new(revision, Some(current.id().clone()), HANDOVER_COMMAND);
+    let revision = load::with_origin(load::edit_revision(&current)?, SERVE_COMMAND);
+    let request = SubmitRequest::new(revision, Some(current.id().clone()), SERVE_COMMAND);
     let applied = apply(context, &client, request, Wait::Started(APPLY_TIMEOUT)).await?;
     context.print_if_json(&applied)?;
     let mut sites = client.web_addresses().await?.sites;
@@ -39,7 +39,7 @@ pub(super) async fn run(args: ServeArgs, context: &Context) -> CliResult {
                     serve the addresses now";
         // Other reasons, such as a missing middleware, include their remedy.
         let error = CliError::user(reason);
-        return Err(if reason.contains(HANDOVER_COMMAND) { error.hint(hint) } else { error });
+        return Err(if reason.contains(SERVE_COMMAND) { error.hint(hint) } else { error });
     }
     sites.dedup_by(|later, first| later.host == first.host);
     let hosts: Vec<String> = sites.iter().map(|site| format!("`{}`", site.host)).collect();

@@ -22,10 +22,11 @@ use muster_compose::project::Project;
 use muster_docker::stream_of;
 use muster_kubernetes::HELPER_IMAGE;
 use muster_migrate::{Error, Exit, INTERPRETER, Place, Shell, Storage};
-use muster_model::{AppName, Hook, HostId, Intent, Mount, MountSource, ServiceName, VolumeSpec};
+use muster_model::{
+    AppName, CommandKind, Hook, HostId, Intent, MIGRATION_HELPER_COMMAND, Mount, MountSource,
+    ServiceName, VolumeSpec,
+};
 
-/// Marks the app in its history.
-const COMMAND: &str = "migrate (helper)";
 /// Maximum time to pull the image and start the containers.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -61,7 +62,7 @@ pub(super) async fn start(
     let origin = muster_translate::Context {
         host: HostId::new(""),
         remote: false,
-        command: COMMAND.to_owned(),
+        command: MIGRATION_HELPER_COMMAND.to_owned(),
         at: args::now(),
     };
     let mut revision = muster_translate::translate(&project, &origin).revision;
@@ -105,7 +106,7 @@ pub(super) async fn start(
     let started = apply(
         context,
         &client,
-        SubmitRequest::new(revision, None, COMMAND),
+        SubmitRequest::new(revision, None, MIGRATION_HELPER_COMMAND),
         Wait::Started(TIMEOUT),
     )
     .await;
@@ -118,7 +119,7 @@ pub(super) async fn remove(app: &AppName, context: &Context) -> Result<(), CliEr
     let app = name(app);
     match if_found(context.client().revision(&app).await)?.filter(|one| one.intent == Intent::Run) {
         None => Ok(()),
-        Some(revision) if revision.origin.command == COMMAND => {
+        Some(revision) if revision.origin.kind() == CommandKind::MigrationHelper => {
             // All its volumes are external, so none is deleted. An app that is merely down would still reserve them.
             down::remove(&app, true, Wait::Ready(TIMEOUT), context).await.map(drop)
         }

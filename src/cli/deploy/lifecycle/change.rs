@@ -12,7 +12,7 @@ use crate::flags::dry_run;
 use crate::ui::show;
 use muster_api::{SubmitRequest, edits};
 use muster_model::{
-    AppName, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
+    AppName, CommandKind, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
 };
 
 /// A change to the current revision of an app.
@@ -76,7 +76,7 @@ impl Change {
     /// Returns the request to submit the change.
     pub(crate) fn request(self, command: &str) -> SubmitRequest {
         // The agent fills in the origin. Before that, it only checks for commands that may give up lost data.
-        let origin = if SubmitRequest::may_discard_lost_data(command) { command } else { "" };
+        let origin = if CommandKind::of(command).may_discard_lost_data() { command } else { "" };
         SubmitRequest::new(load::with_origin(self.revision, origin), Some(self.expected), command)
     }
 

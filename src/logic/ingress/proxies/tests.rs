@@ -40,7 +40,7 @@ impl Case {
     }
 
     fn hand_over(&mut self) -> &mut Self {
-        self.submit(HANDOVER_COMMAND, Intent::Run)
+        self.submit(SERVE_COMMAND, Intent::Run)
     }
 
     fn plan(&mut self) -> &mut Self {
