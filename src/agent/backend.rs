@@ -27,6 +27,7 @@ use muster_api::{
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
+use muster_logic::revisions::compare::differences;
 use muster_model::{AppName, HostId, SealedRevision};
 use muster_swarm::{Caller, Purpose};
 use muster_views::{self as views, history, networks, whatif};
@@ -335,7 +336,7 @@ impl Backend for Agent {
         let (app, from, to) = (app.clone(), from.to_owned(), to.to_owned());
         let query = move |core: &Core| {
             let from = history::find(core.state(), &app, &from)?;
-            Ok(history::differences(Some(from), history::find(core.state(), &app, &to)?))
+            Ok(differences(Some(from), history::find(core.state(), &app, &to)?))
         };
         self.cluster()?.core.query(query).await?
     }

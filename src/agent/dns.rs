@@ -1,6 +1,7 @@
 //! Runs the DNS resolver of this host: serves the core's names with `muster-dns` on the host's pool address.
 
 pub(crate) mod interim;
+pub(crate) mod records;
 mod zone;
 
 use std::io;
@@ -17,12 +18,12 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::interim::{InterimResolver, Snapshot};
+use self::records::PORT;
 use self::zone::{allowed, zone};
 use muster_model::{NameTable, NetworkIntent};
 use muster_network::{Applied, DNS_FALLBACK_PORT};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
-use muster_views::dns_zone::PORT;
 
 /// Maximum wait for a handover from or to the interim resolver.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 //! tells it what to serve; it outlives this agent.
 
 pub(crate) mod certificates;
-mod middlewares;
+pub(crate) mod middlewares;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,7 @@
 //! Says which host gets each part of an app that has been placed and waits for its data.
 
 use crate::definition::{Part, by_key};
+use muster_engine_requests::anonymous_name;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::backups::coverage::describe;
 use muster_logic::volumes::backups::restore::{Location, locations};
@@ -8,7 +9,6 @@ use muster_model::{
     ANONYMOUS_PREFIX, Deployment, HostId, Plan, ReplicaId, Replicas, Revision, SealedRevision,
     Snapshot, is_path_name, placeholders,
 };
-use muster_views::engine_requests::anonymous_name;
 
 /// A snapshot and where it goes.
 #[derive(Debug, Clone, PartialEq, Eq)]

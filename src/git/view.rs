@@ -6,10 +6,10 @@ use crate::remote::folder_name;
 use crate::{folders, settings, steps};
 use muster_api::{AppDetail, GitState, GitView, MonorepoView, short_commit};
 use muster_logic::core::Core;
+use muster_logic::revisions::compare::{differences, fingerprint};
 use muster_logic::state::State;
 use muster_model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
 use muster_views as views;
-use muster_views::history::{differences, fingerprint};
 
 /// Maximum number of listed differences.
 const DRIFT_MAX: usize = 50;

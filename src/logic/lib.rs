@@ -12,6 +12,7 @@ mod legacy;
 pub mod network;
 pub mod placement;
 
+pub mod revisions;
 pub mod state;
 pub mod view;
 

@@ -6,7 +6,7 @@ pub(crate) mod model {
     pub use crate::{
         DataOrigin as Begins, InvalidPieceKey as NoPieceKey, ManualReplicas as AskedReplicas,
         MoveBackoff as Setback, PreStopHooks as Farewell, ProbeAction as Ask, RunAction as RunWish,
-        SkipReason as WhyLeftOut, SkippedRun as LeftOut,
+        SERVE_COMMAND as HANDOVER_COMMAND, SkipReason as WhyLeftOut, SkippedRun as LeftOut,
     };
 
     #[doc(hidden)]

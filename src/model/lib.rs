@@ -32,6 +32,8 @@ pub use self::apps::autoscale::*;
 #[doc(hidden)]
 pub use self::apps::command::*;
 pub use self::apps::deployment::*;
+#[doc(hidden)]
+pub use self::apps::difference::*;
 pub use self::apps::gang::*;
 pub use self::apps::hold::*;
 pub use self::apps::job::*;

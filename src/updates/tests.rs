@@ -14,14 +14,14 @@ use crate::rollout::AppDecisions;
 use crate::services::{self, ImageName};
 use crate::{databases, lineage, pulled, report, source, store};
 use muster_api::ImagePolicy;
+use muster_logic::revisions::compare::fingerprint;
+use muster_logic::revisions::next::{SubmitOptions, next_revision};
 use muster_logic::state::State;
 use muster_logic::testing::{Cluster, app, deployment, revision, volume};
 use muster_model::{
     Deployment, ImagePin, ImageVersion, Intent, Life, PULL_INTERVAL_LABEL, Phase, Revision, Stage,
     StoredChange, StoredInfo, StoredKind, StoredName, UpdateLevel, UpdateRules, WallSeconds,
 };
-use muster_views::history::fingerprint;
-use muster_views::preview::{SubmitOptions, next_revision};
 
 const DAY: u64 = 24 * 3600;
 

@@ -1,17 +1,15 @@
-//! Data that a change would give up although its plan lists no volume.
+//! Describes data that a change would give up although its plan lists no volume.
 
 use std::collections::BTreeSet;
 
 use muster_api::{Advice, Refusal};
 use muster_logic::view::ClusterView;
-use muster_model::{Intent, Revision, Waiting};
+use muster_logic::volumes::lost::{given_up_by_accident, lost_data};
+use muster_model::{Intent, Revision};
 
 /// Keeps commands such as `start` and `scale` from running a service without the folders of a removed host.
 pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> {
-    let origin = &requested.origin;
-    let is_from_file = origin.host.as_str().is_empty();
-    let is_deliberate = is_from_file || origin.kind().may_discard_lost_data();
-    let data = lost_data(view, requested).filter(|_| !is_deliberate)?;
+    let data = given_up_by_accident(view, requested)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),
         hint: Some(recovery_hint(requested)),
@@ -36,15 +34,6 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
         hint: Some("give a volume a name to keep it".to_owned()),
     });
     lost.into_iter().chain(anonymous).collect()
-}
-
-/// Returns lost data that blocks a replica from starting.
-fn lost_data<'v>(view: &ClusterView<'v>, requested: &Revision) -> Option<&'v String> {
-    let plan = *view.plans.get(&requested.app).filter(|_| requested.intent == Intent::Run)?;
-    plan.waiting.values().find_map(|waiting| {
-        let Waiting::DataOnDeadHost { data, host } = waiting else { return None };
-        view.state.is_removed(&host.as_str().into()).then_some(data)
-    })
 }
 
 fn recovery_hint(Revision { app, .. }: &Revision) -> String {

@@ -1,9 +1,18 @@
 //! Names from earlier releases, so that programs which use them still compile. muster itself uses none of them.
 
+pub(crate) mod history {
+    #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use muster_logic::revisions::compare::{differences, fingerprint};
+}
+
 pub(crate) mod preview {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::preview::{SubmitOptions as Wish, plan_changes as shown, unseal as opened};
+    pub use crate::preview::{plan_changes as shown, unseal as opened};
+    #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use muster_logic::revisions::next::{SubmitOptions, SubmitOptions as Wish, next_revision};
 }
 
 pub(crate) mod views {

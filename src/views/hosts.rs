@@ -29,7 +29,7 @@ pub fn next_desired(
     check_labels(change)?;
     let view = core.view();
     let (id, host) = find(&view, &change.host)?;
-    Ok(apply_change(host, change).map(|wanted| (id.clone(), wanted)))
+    Ok(host.changed(change.availability, &change.labels).map(|wanted| (id.clone(), wanted)))
 }
 
 /// # Errors
@@ -41,23 +41,6 @@ fn check_labels(change: &HostChange) -> Result<(), ApiError> {
         declared_resource(key, value).map_err(ApiError::user)?;
     }
     Ok(())
-}
-
-fn apply_change(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> {
-    let before = (host.availability(), host.labels());
-    let availability = change.availability.unwrap_or(before.0);
-    let mut labels = before.1.clone();
-    for (key, value) in &change.labels {
-        match value {
-            Some(value) => labels.insert(key.clone(), value.clone()),
-            None => labels.remove(key),
-        };
-    }
-    if before == (availability, &labels) {
-        return None;
-    }
-    let number = host.wanted.map_or(0, |wanted| wanted.number) + 1;
-    Some(HostWanted { number, availability, labels: Some(labels) })
 }
 
 /// Returns the hint for an unknown host.
@@ -96,7 +79,7 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     let before = core.view();
     let (id, host) = find(&before, &change.host)?;
     let name = host.facts.name.clone();
-    let Some(wanted) = apply_change(host, change) else {
+    let Some(wanted) = host.changed(change.availability, &change.labels) else {
         return Ok(HostPlan { host: name, ..HostPlan::default() });
     };
     let mut view = core.view();

@@ -6,9 +6,8 @@ mod autoscaling;
 mod completion;
 pub mod data_loss;
 mod deprecated;
-pub mod dns_zone;
 pub mod egress;
-pub mod engine_requests;
+mod errors;
 pub mod failback;
 pub mod history;
 pub mod hosts;
@@ -24,7 +23,6 @@ mod replicas;
 mod rollouts;
 pub mod snapshots;
 pub mod sources;
-pub mod standby_health;
 pub mod standbys;
 pub mod sync;
 pub mod whatif;
@@ -39,6 +37,7 @@ use self::completion::{
     RolloutProgress, all_started, closed_ports, closed_sites, has_failed, leftover_replicas,
     monitored_services, rollout_progress, stuck_networks,
 };
+pub use self::errors::{revision_error, too_old};
 pub use self::nodes::nodes;
 use self::replicas::{
     failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_reason, waiting_view,
@@ -193,12 +192,6 @@ fn annotate_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
 /// If the app does not exist.
 pub fn revision(state: &State, app: &AppName) -> Result<SealedRevision, ApiError> {
     state.winner(app).cloned().ok_or_else(|| ApiError::unknown_app(app))
-}
-
-/// The error for a request that a host of an older version would ignore.
-pub fn too_old(host: &str) -> ApiError {
-    ApiError::user(format!("host `{host}` runs an older version, which cannot do this"))
-        .hint("upgrade muster on all hosts and try again")
 }
 
 fn summary(

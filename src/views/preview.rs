@@ -1,25 +1,37 @@
 //! Determines the effects of a revision by planning it without storing the plan. Pure.
 
-mod build_revision;
 mod causes;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::build_revision::{SubmitOptions, check_restored, next_revision, unseal};
 use self::causes::Causes;
 use self::settings::{backups, egress, jobs, ports, sites};
 pub use crate::deprecated::preview::*;
+use crate::revision_error;
 use muster_api::{Action, ApiError, Change, PlanPreview};
 use muster_logic::core::Core;
 use muster_logic::plan::plan;
 use muster_logic::plan::reload::{differs_in_files, reload_of};
+use muster_logic::revisions::next;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::moves::ordered;
 use muster_model::{
     AppName, Assignment, Intent, Plan, ReplicaId, Revision, RevisionId, SealedRevision,
     ServiceName, Waiting, WallSeconds,
 };
+
+/// Opens a submitted revision so that it can be changed.
+///
+/// # Errors
+///
+/// `User` when a newer muster submitted fields that this one does not know, since they would be lost.
+pub fn unseal(sealed: &SealedRevision) -> Result<Revision, ApiError> {
+    sealed.open().map_err(|error| {
+        let message = format!("cannot change app `{}` here: {error}", sealed.app);
+        ApiError::user(message).hint("upgrade muster on all hosts and try again")
+    })
+}
 
 /// Returns the effects of a submit, sorted for display. Empty if there are none.
 pub fn changes(core: &Core, revision: &SealedRevision) -> Vec<Change> {
@@ -120,7 +132,7 @@ fn started(
 ///
 /// # Errors
 ///
-/// See [`next_revision`].
+/// See [`next::next_revision`].
 pub fn plan_changes(
     core: &Core,
     revision: Revision,
@@ -129,8 +141,8 @@ pub fn plan_changes(
 ) -> Result<PlanPreview, ApiError> {
     let app = revision.app.clone();
     let from = core.state().winner(&app).map(|winner| winner.id().clone());
-    let options = SubmitOptions { retry, ..SubmitOptions::new(core.me(), "plan", at) };
-    let next = next_revision(core.state(), revision, &options)?;
+    let options = next::SubmitOptions { retry, ..next::SubmitOptions::new(core.me(), "plan", at) };
+    let next = next::next_revision(core.state(), revision, &options).map_err(revision_error)?;
     let changes = next.map(|next| changes(core, &next.into())).unwrap_or_default();
     Ok(PlanPreview { app, from, changes, refusals: Vec::new(), notes: Vec::new() })
 }

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::errors::settings_error;
 use muster_api::{
-    Advice, ApiError, DiskDemand, Finding, MovePlan, ProtectSync, ProtectedData, ProtectedSet,
-    ProtectionPlan,
+    Advice, ApiError, DiskDemand, Finding, MovePlan, Protect, ProtectSync, ProtectedData,
+    ProtectedSet, ProtectionPlan,
 };
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
-use muster_logic::volumes::moves;
-use muster_logic::volumes::protection::{self, Blocker, DataSet, Proposal, Survey, is_host_path};
+use muster_logic::volumes::protection::change::SettingsChange;
+use muster_logic::volumes::protection::movable::{MovableSet, MoveObstacle, movable_set};
+use muster_logic::volumes::protection::{self, DataSet, Proposal, Survey, is_host_path};
 use muster_logic::volumes::standby::{groups, keepers};
 use muster_logic::volumes::uses::holder;
-use muster_model::limits::STANDBY_COPIES;
 use muster_model::{
-    HostId, Intent, Protection, SealedRevision, StandbyRules, WallSeconds, clean_path,
-    is_path_name, is_within,
+    HostId, Intent, Protection, SealedRevision, StandbyRules, WallSeconds, is_path_name, is_within,
 };
 
 /// What a host has under the name of a volume or path.
@@ -46,36 +46,11 @@ pub type Measurements = BTreeMap<String, BTreeMap<String, Measurement>>;
 ///
 /// If it is invalid, or a host could not apply them.
 pub fn updated(view: &ClusterView<'_>, asked: &ProtectSync) -> Result<Protection, ApiError> {
-    if let Some(host) = protection::outdated_host(view) {
-        return Err(crate::too_old(host));
-    }
-    let (mut settings, request) = (protection::settings(view.state), &asked.change);
-    let StandbyRules { copies, every, auto, sync } = settings.standby.unwrap_or_default();
-    let rules = StandbyRules {
-        copies: request.copies.unwrap_or(copies),
-        every: request.every.unwrap_or(every),
-        auto: request.auto.unwrap_or(auto || asked.sync == Some(true)),
-        sync: asked.sync.unwrap_or(sync),
-    };
-    crate::sync::settings::check(view, asked, rules)?;
-    if u64::from(rules.copies) > *STANDBY_COPIES.end() {
-        return Err(ApiError::user(format!("cannot keep {} copies", rules.copies))
-            .hint(format!("use 1 to {}", STANDBY_COPIES.end())));
-    }
-    if !(10..=24 * 3600).contains(&rules.every) {
-        return Err(ApiError::user(format!("cannot update copies every {} s", rules.every))
-            .hint("use a duration from 10 s to a day"));
-    }
-    settings.standby = (rules.copies > 0).then_some(rules);
-    for (name, is_included) in &request.choices {
-        let name = clean_path(name);
-        if *is_included && is_host_path(&name) {
-            return Err(ApiError::user(format!("cannot include `{name}`: it belongs to the host"))
-                .hint("include the folders with the data of services"));
-        }
-        settings.choices.insert(name, *is_included);
-    }
-    Ok(settings)
+    let Protect { copies, every, auto, ref choices, dry_run, sizes: _ } = asked.change;
+    let (sync, assumed_witness) = (asked.sync, asked.witness.filter(|_| dry_run));
+    SettingsChange { copies, every, auto, sync, choices, assumed_witness }
+        .apply(view)
+        .map_err(settings_error)
 }
 
 /// Returns everything to measure, with the hosts that use it.
@@ -150,7 +125,7 @@ pub fn plan(
         plan.sets.push(ProtectedSet { done: shown.done && problem.is_none(), problem, ..shown });
     }
     plan.sets.sort_by(|a, b| a.apps.cmp(&b.apps));
-    crate::sync::settings::add_databases(view, survey, &mut plan);
+    crate::sync::protection::add_databases(view, survey, &mut plan);
     let mounted = to_measure(survey);
     for (name, is_included) in
         settings.choices.iter().filter(|(name, now)| before.choices.get(*name) != Some(now))
@@ -262,39 +237,18 @@ fn add_copies(
 
 /// Returns what moves with a volume or path, or `None` if the `volumes` of one app say all of it.
 pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
-    if protection::outdated_host(view).is_some() {
-        return None;
-    }
-    let survey = Survey::of(view, Proposal { moving: Some(name), ..Proposal::default() });
-    let set = survey.with_data(name)?;
-    let revision = survey.annotated(view.state.winner(&set.leader)?);
-    let current = Survey::of(view, Proposal::default());
-    let refusal = match &set.blocker {
-        Some(Blocker::PerReplica(_) | Blocker::Global(_) | Blocker::Driver(_)) => return None,
-        Some(blocker) => Some(advise(blocker.to_string(), blocker.remedy())),
-        // Followers cannot be updated mid-move. Skip them so that the move can still be cancelled.
-        None if moves::unfinished(view).iter().any(|one| set.data.contains_key(&one.spec.name)) => {
-            None
+    let MovableSet { revision, apps, from, obstacle } = movable_set(view, name)?;
+    let refusal = obstacle.map(|obstacle| match obstacle {
+        MoveObstacle::Blocked(blocker) => {
+            advise(blocker.to_string(), blocker.remedy())
         }
-        None => set
-            .apps()
-            .into_iter()
-            .find(|app| **app != set.leader && !current.is_applied(view, app))
-            .map(|app| {
-                advise(
-                    format!("app `{app}` also uses it, and is being updated"),
-                    "try again in a moment",
-                )
-            }),
-    };
-    // After an interrupted move, the rest of the set may be on another host.
-    let from = view.host_name(&holder(view, &set.leader, name).or_else(|| set.host.clone())?);
-    Some(MovePlan {
-        revision: revision.into(),
-        apps: set.apps().into_iter().cloned().collect(),
-        from,
-        refusal,
-    })
+        MoveObstacle::Updating(app) => advise(
+            format!("app `{app}` also uses it, and is being updated"),
+            "try again in a moment",
+        ),
+    });
+    let (apps, from) = (apps.into_iter().collect(), view.host_name(&from));
+    Some(MovePlan { revision: revision.into(), apps, from, refusal })
 }
 
 /// Reports unfinished and cancelled moves, and services whose data is on two hosts.

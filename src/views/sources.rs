@@ -1,11 +1,9 @@
-//! The files that an app was deployed from: which ones a submit stores, and which ones a client gets.
+//! The files that an app was deployed from, as a client gets them.
 
 use crate::history;
-use muster_api::{
-    Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, SubmitRequest, ValueGrant,
-};
+use muster_api::{Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, ValueGrant};
 use muster_logic::state::State;
-use muster_model::{AppName, AppSource, CommandKind, Intent};
+use muster_model::{AppName, Intent};
 
 /// Returns the files of a revision. For a removed app, the current ones are those that it last ran with.
 ///
@@ -35,43 +33,6 @@ pub fn view(state: &State, app: &AppName, which: &str) -> Result<SourceView, Api
         ),
         hint: Some("run `muster up` in its project folder, once all hosts are upgraded".to_owned()),
     })
-}
-
-/// Completes the source of a request from a client.
-///
-/// # Errors
-///
-/// If it is too large.
-pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), ApiError> {
-    let Some(source) = &mut request.source else {
-        // A revision that is new from Git or an older client must not inherit the previous files. `run` only adds
-        // to the app.
-        let is_from_file =
-            request.folder.is_some() || request.revision.origin.host.as_str().is_empty();
-        request.source = (is_from_file && CommandKind::of(&request.command) != CommandKind::Run)
-            .then(Box::default);
-        return Ok(());
-    };
-    if !source.fits() {
-        return Err(ApiError::user(
-            "the Compose and env files are too large for the cluster to keep",
-        )
-        .hint("deploy them with `muster up`"));
-    }
-    for file in source.files.values_mut().filter(|file| file.shared.is_some()) {
-        file.author.get_or_insert_with(|| member.unwrap_or_default().to_owned());
-    }
-    source.member = member.map(str::to_owned);
-    Ok(())
-}
-
-/// Returns the source that a rollback restores. `None` for other commands.
-pub fn restored(state: &State, app: &AppName, command: &str) -> Option<AppSource> {
-    let CommandKind::Rollback { to: Some(sequence), .. } = CommandKind::of(command) else {
-        return None;
-    };
-    let target = history::find(state, app, sequence).ok();
-    Some(target.and_then(|it| state.source_of(it)).map(|(_, source)| source).unwrap_or_default())
 }
 
 /// Warns that a project folder is about to replace files from the dashboard.

@@ -2,15 +2,16 @@
 
 mod interruptions;
 pub mod outcomes;
-pub(crate) mod settings;
+pub(crate) mod protection;
 #[cfg(test)]
 mod tests;
 
 pub use self::interruptions::Interruptions;
-use crate::standby_health::running_apps;
 use muster_api::{DatabaseState, DatabaseSync, Finding, Refusal};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::protection::change::host_without_sync;
 use muster_logic::volumes::standby::groups;
+use muster_logic::volumes::standby::health::running_apps;
 use muster_logic::volumes::standby::sync::{SyncState, states};
 use muster_model::{
     DataChoice, Deployment, Intent, Liveness, Phase, Plan, Revision, SealedRevision, ServiceName,
@@ -54,7 +55,7 @@ pub fn findings(view: &ClusterView<'_>) -> Vec<Finding> {
 
 /// Rejects `sync` while any host has an older version, even one that is down: it could not read the revision.
 pub fn refusal(view: &ClusterView<'_>, revision: &Revision) -> Option<Refusal> {
-    let host = outdated_host(view).filter(|_| asks_for_sync(revision))?;
+    let host = host_without_sync(view).filter(|_| asks_for_sync(revision))?;
     Some(Refusal {
         message: format!("`x-standby` has `sync`, but host `{host}` runs an older version"),
         hint: Some("upgrade muster on all hosts and try again".to_owned()),
@@ -164,8 +165,4 @@ fn asks_for_sync(revision: &Revision) -> bool {
     let mut choices = revision.data.choices.values();
     revision.volumes.values().any(|spec| spec.standby.is_some_and(|rules| rules.sync))
         || choices.any(|choice| matches!(choice, DataChoice::Rules(rules) if rules.sync))
-}
-
-fn outdated_host<'a>(view: &ClusterView<'a>) -> Option<&'a str> {
-    view.hosts.values().find(|host| !host.facts.syncs).map(|host| host.facts.name.as_str())
 }

@@ -18,13 +18,14 @@ use muster_api::{
 };
 use muster_logic::core::{Core, Event};
 use muster_logic::plan::runs::OPEN_MAX;
+use muster_logic::revisions::next::check_restored;
 use muster_logic::state::State;
 use muster_logic::view::ClusterView;
 use muster_model::{
     AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunAction, RunRequest, Runs,
     SealedRevision, ServiceName, Variant,
 };
-use muster_views::too_old;
+use muster_views::{revision_error, too_old};
 
 /// Timeout for the coordinator's response. Long enough for another host to take over if it has just died.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -237,7 +238,7 @@ fn check_runnable(
     service: &ServiceName,
 ) -> Result<ServiceName, ApiError> {
     let revision = running(core.state(), app)?;
-    muster_views::preview::check_restored(revision)?;
+    check_restored(revision).map_err(revision_error)?;
     let name = match revision.jobs.get(service) {
         Some(job) if job.manual => service.clone(),
         Some(_) => {

@@ -4,4 +4,4 @@ pub(crate) mod jobs;
 pub(crate) mod stored;
 pub(crate) mod submit;
 
-pub use muster_views::{self as views, history, preview};
+pub use crate::deprecated::apps::*;

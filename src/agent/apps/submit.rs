@@ -16,7 +16,7 @@ mod resolve;
 mod restored;
 mod runs;
 mod sites;
-mod sources;
+pub(crate) mod sources;
 mod static_addresses;
 mod templates;
 
@@ -36,6 +36,7 @@ use muster_api::{
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
 
+use muster_logic::revisions::next::{SubmitOptions, check_restored, next_revision};
 use muster_model::{
     CommandKind, Intent, ProjectRole, RESTORE_COMMAND, Revision, RevisionId, SealedRevision,
     WallSeconds, limits,
@@ -46,7 +47,8 @@ use muster_projects::sharing::shared_apps;
 use muster_swarm::Actor;
 use muster_updates::databases;
 use muster_views as views;
-use muster_views::preview::{self, SubmitOptions, next_revision, unseal};
+use muster_views::preview::{self, unseal};
+use muster_views::revision_error;
 
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
@@ -77,7 +79,7 @@ impl Agent {
                 "`command` must not begin with `{RESTORE_COMMAND}`"
             )));
         }
-        views::sources::accept(&mut request, principal.member())?;
+        sources::accept(&mut request, principal.member())?;
         if principal.member().is_some() {
             if request.snapshot.is_some() {
                 return Err(forbidden("only operators can use `--snapshot` and `--with-data`"));
@@ -205,7 +207,9 @@ impl Agent {
         if revision.intent == Intent::Run {
             let app = revision.app.clone();
             let check = move |core: &Core| {
-                core.state().winner(&app).map_or(Ok(()), |it| preview::check_restored(it))
+                core.state()
+                    .winner(&app)
+                    .map_or(Ok(()), |it| check_restored(it).map_err(revision_error))
             };
             cluster.core.query(check).await??;
         }
@@ -318,7 +322,7 @@ impl Agent {
             let next = build_revision(core, &request, wall)?;
             let changed = next.is_some();
             let revision = next.clone().map_or_else(|| views::revision(state, &app), Ok)?;
-            let restored = || views::sources::restored(state, &app, &request.command);
+            let restored = || sources::restored(state, &app, &request.command);
             let source = request.source.take().map(|source| *source).or_else(restored);
             let source = source.filter(|source| changed || !source.files.is_empty());
             Ok((next.map(|next| Event::Submitted(Box::new(next))), (revision, changed, source)))
@@ -390,7 +394,7 @@ fn build_revision(
         asked: request.asked.as_ref(),
         ..SubmitOptions::new(core.me(), &request.command, wall)
     };
-    let next = next_revision(core.state(), requested, &options)?;
+    let next = next_revision(core.state(), requested, &options).map_err(revision_error)?;
     next.iter().try_for_each(|next| snapshots::check_change(core, next))?;
     Ok(next.map(SealedRevision::new))
 }

@@ -10,4 +10,4 @@ pub(crate) mod processes;
 pub(crate) mod tool;
 pub(crate) mod usage;
 
-pub use muster_views::engine_requests as requests;
+pub use muster_engine_requests as requests;

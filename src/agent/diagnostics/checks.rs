@@ -21,12 +21,12 @@ use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use muster_doctor::{AgentState, Port, Subject};
 use muster_git::webhooks::Webhook;
 use muster_logic::core::Core;
+use muster_logic::volumes::standby::health::{Overdue, overdue, without_failover};
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
 use muster_views::ingress::tunnels;
-use muster_views::standby_health::{Overdue, overdue, without_failover};
 use muster_views::{arrivals, egress, missing_data, protection, sync, whatif, witness};
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.

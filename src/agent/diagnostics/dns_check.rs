@@ -9,8 +9,8 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::peers::micros;
+use crate::dns::records::{PORT, VERSION_NAME};
 use muster_api::{NameReport, ResolverReport};
-use muster_views::dns_zone::{PORT, VERSION_NAME};
 
 /// An external name that always exists and rarely changes.
 const EXTERNAL_NAME: &str = "a.root-servers.net";

@@ -16,7 +16,7 @@ pub(super) fn allowed(pool: Ipv4Net) -> Network {
 pub(super) fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
     let (mut ranges, ipv6) = (vec![allowed(pool)], ipv6_range(pool));
     ranges.extend(Network::new(ipv6.addr().into(), ipv6.prefix_len()));
-    let (zone, problems) = muster_views::dns_zone::build(table, &ranges, own);
+    let (zone, problems) = super::records::build(table, &ranges, own);
     for problem in problems {
         tracing::warn!(%problem, "skipping an invalid name");
     }

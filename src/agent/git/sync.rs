@@ -12,8 +12,8 @@ use muster_api::{ApiError, short_commit};
 use muster_git::records::{self, Deployed, Listing, Part, Pending, Status, TrackedApp};
 use muster_git::{folders, steps, view};
 use muster_logic::core::Core;
+use muster_logic::revisions::compare::fingerprint;
 use muster_logic::state::State;
-use muster_views::history::fingerprint;
 
 /// How a check has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

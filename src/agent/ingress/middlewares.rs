@@ -1,5 +1,8 @@
 //! Stores middlewares, and marks the routes to which the default applies, so that older hosts do not serve them.
 
+pub(crate) mod changes;
+
+use self::changes::{Writes, writes};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{
@@ -9,7 +12,7 @@ use muster_logic::core::Core;
 use muster_logic::ingress::middlewares::prepare;
 use muster_logic::state::State;
 use muster_model::{Revision, SealedRevision};
-use muster_views::ingress::{Writes, advice, writes};
+use muster_views::ingress::advice;
 use muster_views::preview::unseal;
 
 /// The command in the history of an app whose routes were marked.

@@ -51,9 +51,10 @@ use muster_api::{
 use muster_backups::restic::listing::InnerPath;
 use muster_backups::status;
 use muster_logic::core::{Core, Event};
+use muster_logic::revisions::next::check_restored;
 use muster_model::{HostBackups, Snapshot};
 pub(crate) use muster_storage::temporary::original_of;
-use muster_views::preview::check_restored;
+use muster_views::revision_error;
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -287,7 +288,9 @@ impl Agent {
     ) -> Result<BackedUp, ApiError> {
         let apps = request.apps.clone();
         let query = move |core: &Core| {
-            apps.iter().try_for_each(|app| check_restored(running(core.state(), app)?))?;
+            apps.iter().try_for_each(|app| {
+                check_restored(running(core.state(), app)?).map_err(revision_error)
+            })?;
             read(core.state()).ok_or_else(settings::not_configured)
         };
         let settings = cluster.core.query(query).await??;

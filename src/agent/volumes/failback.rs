@@ -1,4 +1,4 @@
-//! Fetches data that has failed over and prefers this host, with an ordinary move. [`muster_views::failback`] decides.
+//! Fetches data that has failed over and prefers this host, with an ordinary move. [`muster_logic::volumes::failback`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use muster_api::{
     VolumeTaskState, Volumes,
 };
 use muster_logic::core::Core;
-use muster_views::failback::{self, Failback, Schedule, Setback, Setbacks};
+use muster_logic::volumes::failback::{self, Failback, Schedule, Setback, Setbacks};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after a failure could not be stored, which takes the place of its backoff.

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::event_loop::core_handle::{BUSY_PERIOD, CoreHandle, IDLE_INTERVAL};
 use muster_api::{ApiError, ForgetData, MissingData};
 use muster_docker::dynamic::Engine;
+use muster_engine_requests::anonymous_names;
 use muster_logic::core::Core;
 use muster_logic::plan::targets::spec_of;
 use muster_logic::volumes::folders::has_single_replica;
@@ -17,7 +18,6 @@ use muster_logic::volumes::missing::{
 };
 use muster_model::{Container, ContainerState, Failure, Generation, ReplicaId, is_within};
 use muster_storage::{Absence, Occasion, Storage};
-use muster_views::engine_requests::anonymous_names;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The same in an idle cluster, while nothing is missing.

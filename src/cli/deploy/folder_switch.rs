@@ -12,12 +12,12 @@ use crate::errors::{CliError, ErrorMessage, Kind, if_found};
 use crate::ui::terminal;
 use muster_api::SilentHost;
 use muster_api::client::Client;
+use muster_engine_requests::anonymous_names;
 use muster_model::{
     AppName, CommandKind, ContainerSpec, Deployment, Intent, Mount, MountSource, ReplicaId,
     Revision, ServiceName, VolumeSpec, clean_path, is_path_name, is_within, split_reference,
 };
 use muster_updates::databases;
-use muster_views::engine_requests::anonymous_names;
 
 /// A mount whose data changes.
 #[derive(Debug, PartialEq, Eq)]

@@ -20,6 +20,28 @@ pub struct HostView<'a> {
 }
 
 impl<'a> HostView<'a> {
+    /// Returns its desired state after a change, or `None` if that stays the same. A label without a value is removed.
+    pub fn changed(
+        &self,
+        availability: Option<Availability>,
+        changes: &BTreeMap<String, Option<String>>,
+    ) -> Option<HostWanted> {
+        let before = (self.availability(), self.labels());
+        let availability = availability.unwrap_or(before.0);
+        let mut labels = before.1.clone();
+        for (key, value) in changes {
+            match value {
+                Some(value) => labels.insert(key.clone(), value.clone()),
+                None => labels.remove(key),
+            };
+        }
+        if before == (availability, &labels) {
+            return None;
+        }
+        let number = self.wanted.map_or(0, |wanted| wanted.number) + 1;
+        Some(HostWanted { number, availability, labels: Some(labels) })
+    }
+
     /// Returns whether a user has drained it.
     pub fn availability(&self) -> Availability {
         self.wanted.map_or(self.facts.availability, |wanted| wanted.availability)

@@ -5,8 +5,10 @@
 //! share data, each of them lists all of it. One is the leader, which plans moves and takeovers; the others follow the
 //! handovers. The data of an app that is `down` stays part of what it shares.
 
+pub mod change;
 mod down;
 mod merge;
+pub mod movable;
 mod paths;
 mod sets;
 #[cfg(test)]

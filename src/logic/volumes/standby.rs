@@ -2,6 +2,7 @@
 //! can take over. The planner decides when, and [`work`] says what this host has to do.
 
 mod freshness;
+pub mod health;
 mod keepers;
 pub mod sync;
 pub mod work;

@@ -4,6 +4,7 @@ pub(crate) mod adoption;
 pub(crate) mod autoscale;
 pub(crate) mod command;
 pub(crate) mod deployment;
+pub(crate) mod difference;
 pub(crate) mod gang;
 pub(crate) mod hold;
 pub(crate) mod job;

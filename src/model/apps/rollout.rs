@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{RevisionId, WallSeconds};
+use crate::{RevisionId, ServiceName, WallSeconds};
 
 /// How replicas are replaced (`deploy.update_config`, `deploy.rollback_config`).
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -240,6 +240,16 @@ impl fmt::Display for Stage {
             Self::RolledBack => "rolled back",
         })
     }
+}
+
+/// A decision about a rollout: `muster rollout promote` or `abort`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Decided")]
+pub struct RolloutDecision {
+    /// Service name.
+    pub service: ServiceName,
+    /// The decision.
+    pub order: RolloutOrder,
 }
 
 #[cfg(test)]

@@ -1,8 +1,13 @@
 //! A database that has failed over from host 1, which it prefers, to host 2.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use muster_logic::testing::{Cluster, constraint, host, mounting, revision, volume};
-use muster_model::{DataLoss, Hold, HostStandbys, Moment, StandbyRules};
+use muster_logic::volumes::failback::{Schedule, Setbacks, incoming, setbacks_name};
+use muster_model::{
+    DataLoss, Deployment, Held, Hold, HostStandbys, Moment, PreferredHost, StandbyRules, Takeover,
+};
 
 /// A Thursday at 00:00.
 const MIDNIGHT: WallSeconds = WallSeconds(0);
@@ -66,7 +71,7 @@ fn set_window(cluster: &mut Cluster, text: &str) {
 
 fn status(cluster: &Cluster) -> String {
     let all = cluster.look(|view| survey(view, None, MIDNIGHT));
-    all.iter().map(Failback::describe).collect()
+    all.iter().map(describe).collect()
 }
 
 fn own(cluster: &Cluster) -> Vec<Failback> {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{compare, history_with, properties, redact, with_port_ranges};
+use super::history_with;
 use muster_api::{ApiError, Difference, RevisionReader, RevisionView};
 use muster_logic::core::Core;
+use muster_logic::revisions::compare::{compare, properties, redact, with_port_ranges};
 use muster_model::{AppName, Revision, SealedRevision};
 
 /// Like [`history`](super::history), with [`differences_for`].

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::history::{differences, setting};
+use crate::history::setting;
 use muster_api::Difference;
+use muster_logic::revisions::compare::differences;
 use muster_logic::state::State;
 use muster_model::{Assignment, RevisionId, SealedRevision};
 

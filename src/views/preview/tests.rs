@@ -2,6 +2,7 @@
 
 use super::*;
 use muster_api::{ErrorKind, RolloutDecision};
+use muster_logic::revisions::next::{SubmitOptions, next_revision};
 use muster_logic::testing::{Cluster, app, deployment, host, revision};
 use muster_model::{
     Condition, ContainerAction, ContainerRequest, Dependency, Deployment, FailureAction, FileSpec,
@@ -48,7 +49,7 @@ fn next(
     requested: Revision,
     options: &SubmitOptions<'_>,
 ) -> Result<Option<Revision>, ApiError> {
-    next_revision(&cluster.state, requested, options)
+    next_revision(&cluster.state, requested, options).map_err(revision_error)
 }
 
 fn attempt(revision: &Revision) -> u32 {

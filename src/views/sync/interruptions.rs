@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{active, describe_reduced, services};
-use crate::standby_health::running_apps;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby::groups;
+use muster_logic::volumes::standby::health::running_apps;
 use muster_logic::volumes::standby::sync::report;
 use muster_model::{HostId, Moment, Plan, SealedRevision, ServiceName};
 

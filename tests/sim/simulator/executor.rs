@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use muster_docker::EngineError;
+use muster_engine_requests::{container, networks, volumes};
 use muster_logic::autoscale::vertical::fits;
 use muster_logic::core::Event;
 use muster_logic::host::health::{Probe, ProbeResult};
@@ -12,7 +13,6 @@ use muster_model::{
     AppName, CheckFailure, Container, ContainerState, EngineCheck, Health, Hook, HostFacts, Phase,
     PreStopHooks, is_path_name,
 };
-use muster_views::engine_requests::{container, networks, volumes};
 
 use super::apps::WITHOUT_CHECK_TOOL;
 use super::world::{AgentEvent, SimHost, World};

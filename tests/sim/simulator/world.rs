@@ -22,7 +22,6 @@ use muster_model::{
     ReplicaId, Revision, RevisionId, RolloutOrder, SealedRevision, SnapshotRequest, StoreWrite,
     WallSeconds,
 };
-use muster_views::preview::{SubmitOptions, next_revision};
 
 use super::apps::{images, registry, shop_name};
 use super::disk::Disk;
@@ -35,6 +34,7 @@ use crate::data::contents::Contents;
 use crate::data::postgres::Postgres;
 use crate::hosts::fleet::Cloud;
 use crate::hosts::write_failures::WriteTracker;
+use muster_logic::revisions::next::{SubmitOptions, next_revision};
 
 /// The endpoints of each service address.
 type Endpoints = BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>>;

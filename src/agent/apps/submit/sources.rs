@@ -1,9 +1,11 @@
-//! Stores the files of a revision at the coordinator, and deletes those that have left the history.
+//! Completes the files of a revision, stores them at the coordinator, and deletes those that have left the history.
 
 use crate::cluster::Cluster;
-use muster_api::ApiError;
+use muster_api::{ApiError, SubmitRequest};
 use muster_logic::core::{Core, Event};
-use muster_model::{AppSource, Record, SealedRevision};
+use muster_logic::state::State;
+use muster_model::{AppName, AppSource, CommandKind, Record, SealedRevision};
+use muster_views::history;
 
 /// Returns the records for other hosts to store.
 pub(super) async fn store(
@@ -29,4 +31,41 @@ pub(super) async fn store(
         tracing::warn!(%error, "cannot delete the files of an old revision");
     }
     Ok(written.records)
+}
+
+/// Completes the source of a request from a client.
+///
+/// # Errors
+///
+/// If it is too large.
+pub fn accept(request: &mut SubmitRequest, member: Option<&str>) -> Result<(), ApiError> {
+    let Some(source) = &mut request.source else {
+        // A revision that is new from Git or an older client must not inherit the previous files. `run` only adds
+        // to the app.
+        let is_from_file =
+            request.folder.is_some() || request.revision.origin.host.as_str().is_empty();
+        request.source = (is_from_file && CommandKind::of(&request.command) != CommandKind::Run)
+            .then(Box::default);
+        return Ok(());
+    };
+    if !source.fits() {
+        return Err(ApiError::user(
+            "the Compose and env files are too large for the cluster to keep",
+        )
+        .hint("deploy them with `muster up`"));
+    }
+    for file in source.files.values_mut().filter(|file| file.shared.is_some()) {
+        file.author.get_or_insert_with(|| member.unwrap_or_default().to_owned());
+    }
+    source.member = member.map(str::to_owned);
+    Ok(())
+}
+
+/// Returns the source that a rollback restores. `None` for other commands.
+pub fn restored(state: &State, app: &AppName, command: &str) -> Option<AppSource> {
+    let CommandKind::Rollback { to: Some(sequence), .. } = CommandKind::of(command) else {
+        return None;
+    };
+    let target = history::find(state, app, sequence).ok();
+    Some(target.and_then(|it| state.source_of(it)).map(|(_, source)| source).unwrap_or_default())
 }

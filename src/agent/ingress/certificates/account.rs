@@ -6,12 +6,12 @@ use super::lego::Lego;
 use super::stored::{self, StoredCertificates};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::ingress::middlewares::changes::require_support;
 use muster_api::{AcmeView, ApiError, ErrorKind, Principal, SetAcme};
 use muster_certificates::account::{register, update_contact};
 use muster_certificates::lego;
 use muster_model::AcmeAccount;
 use muster_runtime::subprocess::check_executable;
-use muster_views::ingress::require_support;
 
 /// Returns the settings without keys.
 pub(super) fn view(settings: &AcmeAccount) -> AcmeView {

@@ -7,13 +7,13 @@ use muster_api::{
 use muster_git::view::blocked;
 use muster_logic::core::Core;
 use muster_logic::volumes::missing;
+use muster_logic::volumes::standby::health::{Overdue, overdue};
 use muster_model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
     RunState, Stage, WallSeconds,
 };
 use muster_views as views;
 use muster_views::format_age;
-use muster_views::standby_health::{Overdue, overdue};
 
 /// Maximum length of a message in characters; Docker errors can be long.
 const MESSAGE_MAX: usize = 300;

@@ -20,6 +20,7 @@ use muster_backups::history::{Doubts, entry, lacking};
 use muster_docker::CreateVolume;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Freeze};
+use muster_logic::revisions::next::check_restored;
 use muster_logic::volumes::backups::restore::{
     RestoreError, SnapshotSelector, choose, is_moving, spec_here,
 };
@@ -31,7 +32,7 @@ use muster_model::{
 use muster_storage::start_gate::{STOP_TIMEOUT, await_all};
 use muster_storage::temporary::TempVolume;
 use muster_storage::{space_of, unverified_folder};
-use muster_views::preview::check_restored;
+use muster_views::revision_error;
 
 /// Maximum wait until a host knows the revision that waits for its data.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -259,7 +260,7 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
             )));
         }
         Some(_) => {}
-        None => check_restored(revision)?,
+        None => check_restored(revision).map_err(revision_error)?,
     }
     let one = |(name, (key, snapshot)): (&String, &(String, Snapshot))| {
         let spec = plan.and_then(|plan| spec_here(&view, (revision, plan), (key, name)));
@@ -306,7 +307,7 @@ fn prepare(
 ) -> Result<PreparedRestore, ApiError> {
     let app = AppName::from(request.app.as_str());
     let revision = running(core.state(), &app)?;
-    check_restored(revision)?;
+    check_restored(revision).map_err(revision_error)?;
     let plan = core.state().plan(&app).ok_or_else(|| {
         ApiError::cluster(format!("app `{app}` has no plan yet")).hint("try again in a moment")
     })?;

@@ -1,7 +1,5 @@
 //! API for the history of apps and their updates.
 
-use std::fmt;
-
 use axum::extract::Path;
 use axum::response::Response;
 use schemars::JsonSchema;
@@ -14,9 +12,8 @@ use crate::redact::ids::resolve;
 use crate::redact::reader::viewer_settings;
 use crate::redact::{REDACTED, alias, are_hidden_from, credentials, has_aliases};
 use crate::{ApiError, Permissions, RevisionReader, RevisionSnapshot};
-use muster_model::{
-    AppName, Intent, RevisionId, Role, RolloutOrder, SealedRevision, ServiceName, Stage,
-};
+use muster_model::{AppName, Intent, RevisionId, Role, SealedRevision, Stage};
+pub use muster_model::{Difference, RolloutDecision};
 
 endpoints! {
     impl Backend {
@@ -66,16 +63,6 @@ pub struct RolloutView {
     pub failed_container: Option<String>,
 }
 
-/// A decision about a rollout: `muster rollout promote` or `abort`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Decided")]
-pub struct RolloutDecision {
-    /// Service name.
-    pub service: ServiceName,
-    /// The decision.
-    pub order: RolloutOrder,
-}
-
 /// A revision in `muster history`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionView {
@@ -106,38 +93,6 @@ pub struct RevisionView {
     pub snapshot: Option<RevisionSnapshot>,
     /// Changes compared with the previous revision, by service and key.
     pub changes: Vec<Difference>,
-}
-
-/// A difference between two revisions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Difference {
-    /// Service name; `None` if it concerns the whole app.
-    pub service: Option<ServiceName>,
-    /// The key, similar to the Compose file; empty if the whole service was added or removed.
-    pub key: String,
-    /// The old value; `None` if there was none. Never contains secrets.
-    pub before: Option<String>,
-    /// The new value; `None` if it was removed.
-    pub after: Option<String>,
-}
-
-impl fmt::Display for Difference {
-    /// Formats it like `web: image nginx:1 -> nginx:2`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { service, key, before, after } = self;
-        if let Some(service) = service {
-            write!(f, "{service}: ")?;
-        }
-        match (before, after) {
-            (None, Some(after)) if key.is_empty() => write!(f, "new, {after}"),
-            (Some(_), None) if key.is_empty() => write!(f, "gone"),
-            (Some(before), Some(after)) if before == after => write!(f, "{key} changed"),
-            (Some(before), Some(after)) => write!(f, "{key} {before} -> {after}"),
-            (None, Some(after)) => write!(f, "{key} {after}"),
-            (Some(_), None) => write!(f, "{key} gone"),
-            (None, None) => write!(f, "{key}"),
-        }
-    }
 }
 
 async fn revision(cx: RequestContext, Path(app): Path<String>) -> Response {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Failback, Obstacle};
-use muster_logic::state::State;
+use crate::state::State;
 use muster_model::{HostId, Moment, StoredKind, StoredName, stable_hash};
 
 /// Each attempt can stop the services, and pushes a revision out of the history.
@@ -78,7 +78,7 @@ impl Failback {
     }
 
     /// Returns for how long the host has to be healthy before the next attempt.
-    pub(super) fn delay(&self) -> Duration {
+    pub fn delay(&self) -> Duration {
         let backoff = self.setback.as_ref().map_or(Duration::ZERO, |setback| {
             BACKOFF_MIN * 4_u32.pow(setback.n_failures.clamp(1, ATTEMPTS_MAX) - 1)
         });

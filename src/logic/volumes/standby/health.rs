@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use muster_logic::view::ClusterView;
-use muster_logic::volumes::missing::lacks;
-use muster_logic::volumes::snapshots::is_on_trial;
-use muster_logic::volumes::standby::{Group, groups, keepers};
+use super::{Group, groups, keepers};
+use crate::view::ClusterView;
+use crate::volumes::missing::lacks;
+use crate::volumes::snapshots::is_on_trial;
 use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
 
 /// Volumes with fewer up-to-date standby copies than they should have.
@@ -36,7 +36,7 @@ pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
 }
 
 /// Returns the running apps that have data on a host.
-pub(crate) fn running_apps<'v>(
+pub fn running_apps<'v>(
     view: &'v ClusterView<'_>,
 ) -> impl Iterator<Item = (&'v SealedRevision, &'v Plan)> {
     let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
@@ -104,7 +104,7 @@ fn wanted_since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSecon
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_logic::testing::{Cluster, deployment, host, revision, volume};
+    use crate::testing::{Cluster, deployment, host, revision, volume};
     use muster_model::{HostStandbys, Revision, StandbyCopy, StandbyRules};
 
     /// Returns a revision from this time whose volume is copied every five minutes.

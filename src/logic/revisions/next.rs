@@ -1,33 +1,47 @@
-//! Builds the revision for a submit. Pure.
+//! Builds the revision for a submit.
 
-use crate::history::differences;
-use crate::too_old;
-use muster_api::{ApiError, ErrorKind, RolloutDecision};
-use muster_logic::state::State;
-use muster_logic::volumes::moves::{self, Move};
+use super::compare::differences;
+use crate::state::State;
+use crate::volumes::moves::{self, Move};
 use muster_model::{
     AppName, CommandKind, ContainerRequest, Deployment, Fact, GangStage, HostId, Intent,
-    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
-    SealedRevision, ServiceName, SnapshotOrder, Stage, WallSeconds,
+    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutDecision,
+    RolloutOrder, SealedRevision, ServiceName, SnapshotOrder, Stage, WallSeconds,
 };
 
-/// Opens a submitted revision so that it can be changed.
-///
-/// # Errors
-///
-/// `User` when a newer muster submitted fields that this one does not know, since they would be lost.
-pub fn unseal(sealed: &SealedRevision) -> Result<Revision, ApiError> {
-    sealed.open().map_err(|error| {
-        let message = format!("cannot change app `{}` here: {error}", sealed.app);
-        ApiError::user(message).hint("upgrade muster on all hosts and try again")
-    })
+/// Why a submit cannot become a revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RevisionError {
+    /// The app is not at the expected revision.
+    Changed(AppName),
+    /// There is no such app to remove.
+    UnknownApp(AppName),
+    /// The app waits for its data from a backup.
+    AwaitsData {
+        /// The app.
+        app: AppName,
+        /// The command that continues the restore.
+        command: String,
+    },
+    /// A decision names a service that the app does not have.
+    UnknownService {
+        /// The app.
+        app: AppName,
+        /// The service.
+        service: ServiceName,
+    },
+    /// The service has no rollout to decide about.
+    NoRollout(ServiceName),
+    /// The rollout of the service is already being rolled back.
+    RollingBack(ServiceName),
+    /// This host would ignore the request.
+    OutdatedHost(String),
 }
 
 /// Fails while an app waits for its data, since its services must not start without it.
-pub fn check_restored(current: &Revision) -> Result<(), ApiError> {
-    let (app, Some(command)) = (&current.app, current.unfinished_restore()) else { return Ok(()) };
-    Err(ApiError::user(format!("app `{app}` is waiting for its data from a backup"))
-        .hint(format!("continue with `muster {command}`, or give up with `muster down -p {app}`")))
+pub fn check_restored(current: &Revision) -> Result<(), RevisionError> {
+    let Some(command) = current.unfinished_restore() else { return Ok(()) };
+    Err(RevisionError::AwaitsData { app: current.app.clone(), command: command.to_owned() })
 }
 
 /// Options of a submit, besides the content of the app.
@@ -66,12 +80,12 @@ impl<'a> SubmitOptions<'a> {
 ///
 /// # Errors
 ///
-/// `Conflict` when the app changed since the expected revision, `User` when there is no rollout to decide about.
+/// If the app has changed since the expected revision, or the request does not fit its state.
 pub fn next_revision(
     state: &State,
     mut requested: Revision,
     options: &SubmitOptions<'_>,
-) -> Result<Option<Revision>, ApiError> {
+) -> Result<Option<Revision>, RevisionError> {
     let winner = state.winner(&requested.app);
     if let Some(expected) = options.expected
         && winner
@@ -80,14 +94,7 @@ pub fn next_revision(
         if winner.is_some_and(|winner| is_retry(winner, expected, &requested, options)) {
             return Ok(None);
         }
-        return Err(ApiError {
-            kind: ErrorKind::Conflict,
-            message: format!(
-                "app `{}` was changed by somebody else in the meantime",
-                requested.app
-            ),
-            hint: Some("review the current state with `muster plan`, then try again".to_owned()),
-        });
+        return Err(RevisionError::Changed(requested.app));
     }
     if requested.origin.host.as_str().is_empty() {
         requested.origin.host = options.host.clone();
@@ -100,7 +107,7 @@ pub fn next_revision(
         options.asked.filter(|asker| **asker != requested.origin.host).cloned();
     let Some(winner) = winner else {
         if requested.intent != Intent::Run {
-            return Err(ApiError::unknown_app(&requested.app));
+            return Err(RevisionError::UnknownApp(requested.app));
         }
         for rules in requested.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
             rules.asked = rules.asked.map(|new| ManualReplicas { number: 1, ..new });
@@ -200,7 +207,7 @@ fn carry_over_rollouts(
     winner: &SealedRevision,
     requested: &mut Revision,
     options: &SubmitOptions<'_>,
-) -> Result<(), ApiError> {
+) -> Result<(), RevisionError> {
     let plan = state.plan(&requested.app);
     let hashes = requested.container_hashes();
     for (service, deployment) in &mut requested.deployments {
@@ -230,8 +237,10 @@ fn carry_over_rollouts(
     }
     match options.order {
         Some(decided) if !requested.deployments.contains_key(&decided.service) => {
-            let (app, service) = (&requested.app, &decided.service);
-            Err(ApiError::user(format!("app `{app}` has no service `{service}`")))
+            Err(RevisionError::UnknownService {
+                app: requested.app.clone(),
+                service: decided.service.clone(),
+            })
         }
         Some(_) | None => Ok(()),
     }
@@ -288,7 +297,7 @@ fn check_hold_support(
     state: &State,
     winner: &SealedRevision,
     requested: &Revision,
-) -> Result<(), ApiError> {
+) -> Result<(), RevisionError> {
     let is_new = |service: &ServiceName| {
         let (before, now) = (winner.deployments.get(service), requested.deployments.get(service));
         let controls = |one: Option<&Deployment>| {
@@ -305,7 +314,7 @@ fn check_hold_support(
         hosts.find(|(host, facts)| **host == assignment.host && !facts.holds)
     });
     match old {
-        Some((_, facts)) => Err(too_old(&facts.name)),
+        Some((_, facts)) => Err(RevisionError::OutdatedHost(facts.name.clone())),
         None => Ok(()),
     }
 }
@@ -346,11 +355,10 @@ fn needs_retry(stage: Stage) -> bool {
 fn decision(
     decided: &RolloutDecision,
     rollout: Option<&Rollout>,
-) -> Result<RolloutOrder, ApiError> {
+) -> Result<RolloutOrder, RevisionError> {
     let service = &decided.service;
     let Some(rollout) = rollout else {
-        return Err(ApiError::user(format!("service `{service}` is not being updated"))
-            .hint("run `muster rollout status` to see current updates"));
+        return Err(RevisionError::NoRollout(service.clone()));
     };
     match (decided.order, rollout.stage) {
         (RolloutOrder::Abort, Stage::Rolling | Stage::Canary | Stage::Paused) => {
@@ -361,9 +369,8 @@ fn decision(
         | (RolloutOrder::Force, Stage::Rolling | Stage::Canary | Stage::Paused) => {
             Ok(RolloutOrder::Force)
         }
-        (_, Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack) => Err(ApiError::user(
-            format!("the update of service `{service}` is already being rolled back"),
-        )
-        .hint("run `muster up` to retry it")),
+        (_, Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack) => {
+            Err(RevisionError::RollingBack(service.clone()))
+        }
     }
 }
