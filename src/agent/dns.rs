@@ -25,8 +25,8 @@ use muster_network::{Applied, DNS_FALLBACK_PORT};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
 
-/// Maximum wait for a handover from or to the interim resolver.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum wait for passing the sockets from or to the interim resolver.
+const SUCCESSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to delay queries of unknown containers. A new container may send queries before this host knows its
 /// address.
 const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(2);
@@ -56,10 +56,10 @@ impl Resolver {
     }
 
     /// Hands the sockets to an [`interim`] resolver and drains in-flight queries.
-    pub(super) async fn hand_over(&self) {
+    pub(super) async fn pass_sockets(&self) {
         self.stopping.cancel();
-        if timeout(HANDOVER_TIMEOUT, self.stopped.cancelled()).await.is_err() {
-            tracing::warn!("timed out handing over the resolver");
+        if timeout(SUCCESSION_TIMEOUT, self.stopped.cancelled()).await.is_err() {
+            tracing::warn!("timed out passing on the resolver's sockets");
         }
     }
 }
@@ -89,7 +89,7 @@ pub(super) fn start(
                 _ = port.applied.wait_for(Option::is_some).await;
                 _ = task.names.wait_for(|names| !names.askers.is_empty()).await;
             };
-            _ = timeout(HANDOVER_TIMEOUT, caught_up).await;
+            _ = timeout(SUCCESSION_TIMEOUT, caught_up).await;
         }
         loop {
             let current = port.get();
@@ -133,7 +133,7 @@ impl ListenPort {
 }
 
 impl ResolverTask {
-    /// Serves until the core stops or the resolver is handed over.
+    /// Serves until the core stops or the sockets are passed on.
     async fn run(&mut self, port: u16, resolver: &Resolver) {
         let listen = SocketAddr::from((self.address, port));
         let mut config = Config::new(vec![listen], vec![allowed(self.pool)]);

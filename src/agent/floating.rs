@@ -26,7 +26,7 @@ use muster_runtime::telemetry::chain;
 use muster_views::networks::{floating_address, host_reasons};
 
 /// Maximum delay of the agent's stop, within the 15 s that systemd allows.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for all hosts to follow a change, without the user's program.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for all hosts to report on a new address, so that the response does not list them as unavailable.
@@ -34,10 +34,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Moves the addresses of a stopping agent to other hosts, and gives their connections time to end.
-pub(crate) async fn hand_over(agent: &Agent) {
+pub(crate) async fn release(agent: &Agent) {
     if let Ok(cluster) = agent.cluster() {
         // The remaining connections continue if the agent comes back.
-        _ = timeout(HANDOVER_TIMEOUT, cluster.floating.stop()).await;
+        _ = timeout(RELEASE_TIMEOUT, cluster.floating.stop()).await;
     }
 }
 

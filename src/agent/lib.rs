@@ -233,7 +233,7 @@ async fn run_once(
         if let Ok(cluster) = agent.cluster() {
             volumes::standby::sync::task::leave(&cluster).await;
         }
-        floating::hand_over(&agent).await;
+        floating::release(&agent).await;
     }
     if !is_dead
         && agent.cluster().is_ok_and(|cluster| cluster.tunnels.as_ref().is_some_and(has_tunnels))
@@ -242,7 +242,7 @@ async fn run_once(
         tokio::time::sleep(SHUTDOWN_DELAY).await;
     }
     if expects_successor && let Ok(cluster) = agent.cluster() {
-        cluster.resolver.hand_over().await;
+        cluster.resolver.pass_sockets().await;
     }
     supervisor.stop().await;
     if end != ExitReason::Requested {

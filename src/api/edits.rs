@@ -188,9 +188,9 @@ pub fn scale(revision: &mut Revision, service: &str, count: u32) -> Result<(), A
     let Some(deployment) = revision.deployments.get_mut(&ServiceName::new(service)) else {
         return Err(no_service(revision, service));
     };
-    if let Some(leader) = &deployment.joins {
+    if let Some(main) = &deployment.joins {
         return Err(ApiError::user(format!("service `{service}` cannot be scaled by itself"))
-            .hint(format!("scale `{leader}`, whose network it shares")));
+            .hint(format!("scale `{main}`, whose network it shares")));
     }
     match deployment.replicas {
         Replicas::Global => Err(ApiError::user(format!("service `{service}` cannot be scaled"))

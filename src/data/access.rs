@@ -14,7 +14,7 @@ pub enum Blocked {
     /// This host does not have the original.
     #[error("the data is not on this host")]
     NotOwner,
-    /// A member of the set is not on its disk.
+    /// An item of the set is not on its disk.
     #[error("the data is missing from its disk")]
     Missing,
     /// An operation needs the data quiesced.
@@ -23,7 +23,7 @@ pub enum Blocked {
 }
 
 impl<H: Host> View<'_, H> {
-    /// Checks that a container may start on a member. For every reason except [`Blocked::NoLease`], an effect stops
+    /// Checks that a container may start on an item. For every reason except [`Blocked::NoLease`], an effect stops
     /// those that run.
     ///
     /// # Errors
@@ -34,13 +34,13 @@ impl<H: Host> View<'_, H> {
         if !matches!(holding.role, Role::Owner | Role::Resigning) {
             return Err(Blocked::NotOwner);
         }
-        if !holding.members.iter().all(|(id, epoch)| self.is_protected(*id, epoch)) {
+        if !holding.items.iter().all(|(id, epoch)| self.is_protected(*id, epoch)) {
             return Err(Blocked::NoLease);
         }
-        if self.is_missing(&holding.members) {
+        if self.is_missing(&holding.items) {
             return Err(Blocked::Missing);
         }
-        if !self.is_active(&holding.members) {
+        if !self.is_active(&holding.items) {
             return Err(Blocked::NotOwner);
         }
         if self.ledger.operation(id).is_some_and(|operation| operation.stops_containers_on(id)) {
@@ -50,27 +50,27 @@ impl<H: Host> View<'_, H> {
     }
 
     /// Returns true if this host may answer a [`crate::Action::Fetch`].
-    pub fn serves(&self, members: &Epochs<H>, purpose: Purpose) -> bool {
-        let operation = members.keys().find_map(|id| self.ledger.operation(*id));
+    pub fn serves(&self, items: &Epochs<H>, purpose: Purpose) -> bool {
+        let operation = items.keys().find_map(|id| self.ledger.operation(*id));
         let progress = operation.map(|operation| (operation.serial, operation.stage));
         let is_expected = match purpose {
             Purpose::Standby => progress.is_none_or(|(_, stage)| stage == Stage::Preparing),
             Purpose::Warmup(serial) => progress == Some((serial, Stage::Preparing)),
             Purpose::Final(serial) => progress == Some((serial, Stage::Sealed)),
         };
-        is_expected && self.is_active(members) && !self.is_missing(members)
+        is_expected && self.is_active(items) && !self.is_missing(items)
     }
 
     /// Returns true if this host owns exactly this set, has not resigned, and knows of no successor.
-    pub(crate) fn is_active(&self, members: &Epochs<H>) -> bool {
+    pub(crate) fn is_active(&self, items: &Epochs<H>) -> bool {
         let has_resigned =
             |id: &DataId| self.ledger.location(*id).is_none_or(|it| it.status != Status::Active);
-        self.ledger.role_of(members) == Some(Role::Owner)
-            && !members.keys().any(has_resigned)
-            && self.is_current(members)
+        self.ledger.role_of(items) == Some(Role::Owner)
+            && !items.keys().any(has_resigned)
+            && self.is_current(items)
     }
 
-    /// Returns true if no copy can take over a member without a command.
+    /// Returns true if no copy can take over an item without a command.
     fn is_protected(&self, id: DataId, epoch: &Epoch<H>) -> bool {
         let operation = self.ledger.operation(id);
         let was_auto = operation.is_some_and(|operation| operation.was_auto.contains(&id));

@@ -7,13 +7,13 @@ use crate::operation::{Kind, Operation, Stage};
 use crate::view::View;
 
 /// Work on the files of a set. It can be interrupted at any point and repeated, and its result must be on disk before it
-/// is reported. Only one effect may run on a member at a time.
+/// is reported. Only one effect may run on an item at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Effect<H> {
     /// What to do.
     pub action: Action<H>,
-    /// The affected members.
-    pub members: Epochs<H>,
+    /// The affected items.
+    pub items: Epochs<H>,
     /// Serial number of this host's operation that it is part of.
     pub operation: Option<u64>,
 }
@@ -63,11 +63,11 @@ pub(crate) fn pending<H: Host>(view: &View<'_, H>) -> Vec<Effect<H>> {
     all.extend(
         view.ledger.open_operations().filter(|it| !is_resigning(it)).filter_map(of_operation),
     );
-    all.extend(wanted_fetches(view).into_iter().filter(|fetch| view.can_receive(&fetch.members)));
+    all.extend(wanted_fetches(view).into_iter().filter(|fetch| view.can_receive(&fetch.items)));
     all
 }
 
-fn of_holding<H: Host>(Holding { members, role }: &Holding<H>) -> Option<Effect<H>> {
+fn of_holding<H: Host>(Holding { items, role }: &Holding<H>) -> Option<Effect<H>> {
     let action = match role {
         Role::Resigning => Action::Stop,
         Role::Demoting => Action::Demote,
@@ -76,7 +76,7 @@ fn of_holding<H: Host>(Holding { members, role }: &Holding<H>) -> Option<Effect<
         Role::Retiring => Action::SetAside,
         Role::Owner | Role::Deleting | Role::Copy(_) => return None,
     };
-    Some(Effect { action, members: members.clone(), operation: None })
+    Some(Effect { action, items: items.clone(), operation: None })
 }
 
 fn of_operation<H: Host>(operation: &Operation<H>) -> Option<Effect<H>> {
@@ -91,7 +91,7 @@ fn of_operation<H: Host>(operation: &Operation<H>) -> Option<Effect<H>> {
         (Stage::Deleting, _) => Action::SetAside,
         (Stage::Preparing | Stage::Sealed | Stage::Confirming | Stage::Ended(_), _) => return None,
     };
-    let mut members = if committed.is_empty() { &request.epochs } else { committed }.clone();
-    members.retain(|id, _| operation.affects(*id));
-    Some(Effect { action, members, operation: Some(*serial) })
+    let mut items = if committed.is_empty() { &request.epochs } else { committed }.clone();
+    items.retain(|id, _| operation.affects(*id));
+    Some(Effect { action, items, operation: Some(*serial) })
 }

@@ -27,7 +27,7 @@ pub struct Epoch<H> {
     pub step: u64,
 }
 
-/// The members of a set. Each has its own epoch: with a shared one, a merge would lift a member above a takeover that
+/// The items of a set. Each has its own epoch: with a shared one, a merge would lift an item above a takeover that
 /// the owner has not heard of.
 pub type Epochs<H> = BTreeMap<DataId, Epoch<H>>;
 

@@ -11,7 +11,7 @@ use crate::operation::{Operation, Outcome, Stage};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "H: Deserialize<'de> + Ord"))]
 pub struct Ledger<H> {
-    /// The sets that it has files of. They share no member.
+    /// The sets that it has files of. They share no item.
     pub holdings: Vec<Holding<H>>,
     /// Its votes on the data that it holds or has held, and on all data with automatic failover.
     pub votes: Votes<H>,
@@ -26,8 +26,9 @@ pub struct Ledger<H> {
 /// A host's files of one set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holding<H> {
-    /// The members, with the epochs that the files are from.
-    pub members: Epochs<H>,
+    /// The items, with the epochs that the files are from.
+    #[serde(rename = "members")]
+    pub items: Epochs<H>,
     /// What the files are.
     pub role: Role,
 }
@@ -127,15 +128,15 @@ impl<H> Default for Ledger<H> {
 }
 
 impl<H: Host> Ledger<H> {
-    /// Returns the holding that contains a member.
+    /// Returns the holding that contains an item.
     pub fn holding(&self, id: DataId) -> Option<&Holding<H>> {
-        self.holdings.iter().find(|holding| holding.members.contains_key(&id))
+        self.holdings.iter().find(|holding| holding.items.contains_key(&id))
     }
 
     /// Drops everything about ids that will never be used again. The newest operation stays, as cancelled if it was open,
     /// so that no serial number is reused.
     pub fn forget(&mut self, is_retired: impl Fn(&DataId) -> bool) {
-        self.holdings.retain(|holding| !holding.members.keys().any(&is_retired));
+        self.holdings.retain(|holding| !holding.items.keys().any(&is_retired));
         self.votes.retain(|id, _| !is_retired(id));
         let newest = self.operations.last().map(|operation| operation.serial);
         self.operations.retain_mut(|operation| {
@@ -147,12 +148,12 @@ impl<H: Host> Ledger<H> {
         });
     }
 
-    /// Returns the role of the holding that has exactly these members and epochs.
-    pub(crate) fn role_of(&self, members: &Epochs<H>) -> Option<Role> {
-        self.holdings.iter().find(|holding| holding.members == *members).map(|it| it.role)
+    /// Returns the role of the holding that has exactly these items and epochs.
+    pub(crate) fn role_of(&self, items: &Epochs<H>) -> Option<Role> {
+        self.holdings.iter().find(|holding| holding.items == *items).map(|it| it.role)
     }
 
-    /// Returns the open operation on a member.
+    /// Returns the open operation on an item.
     pub fn operation(&self, id: DataId) -> Option<&Operation<H>> {
         self.open_operations().find(|operation| operation.request.epochs.contains_key(&id))
     }
@@ -169,20 +170,20 @@ impl<H: Host> Ledger<H> {
         self.votes.get(&id)?.claim.as_ref()
     }
 
-    /// Takes members out of their holdings.
-    pub(crate) fn release(&mut self, members: &Epochs<H>) {
+    /// Takes items out of their holdings.
+    pub(crate) fn release(&mut self, items: &Epochs<H>) {
         for holding in &mut self.holdings {
-            holding.members.retain(|id, _| !members.contains_key(id));
+            holding.items.retain(|id, _| !items.contains_key(id));
         }
-        self.holdings.retain(|holding| !holding.members.is_empty());
+        self.holdings.retain(|holding| !holding.items.is_empty());
     }
 
-    /// Makes members a holding of their own.
-    pub(crate) fn hold(&mut self, members: Epochs<H>, role: Role) {
-        self.release(&members);
-        if !members.is_empty() {
-            self.holdings.push(Holding { members, role });
-            self.holdings.sort_by_key(|holding| holding.members.keys().next().copied());
+    /// Makes items a holding of their own.
+    pub(crate) fn hold(&mut self, items: Epochs<H>, role: Role) {
+        self.release(&items);
+        if !items.is_empty() {
+            self.holdings.push(Holding { items, role });
+            self.holdings.sort_by_key(|holding| holding.items.keys().next().copied());
         }
     }
 
@@ -192,18 +193,18 @@ impl<H: Host> Ledger<H> {
         self.votes.insert(id, Vote { location, claim });
     }
 
-    /// Begins the next epoch of each member, with a changed location. Returns the new epochs.
+    /// Begins the next epoch of each item, with a changed location. Returns the new epochs.
     pub(crate) fn advance(
         &mut self,
-        members: &Epochs<H>,
+        items: &Epochs<H>,
         change: impl Fn(DataId, &mut Location<H>),
     ) -> Epochs<H> {
-        for (id, epoch) in members {
+        for (id, epoch) in items {
             let Some(mut location) = self.location(*id).cloned() else { continue };
             location.epoch = epoch.next();
             change(*id, &mut location);
             self.back(*id, location);
         }
-        members.iter().map(|(id, epoch)| (*id, epoch.next())).collect()
+        items.iter().map(|(id, epoch)| (*id, epoch.next())).collect()
     }
 }

@@ -16,7 +16,7 @@ pub struct RequestId(#[serde(with = "hex")] pub u128);
 pub struct Request<H> {
     /// Its id.
     pub id: RequestId,
-    /// All members of the sets that it concerns, with the epochs that the user saw.
+    /// All items of the sets that it concerns, with the epochs that the user saw.
     pub epochs: Epochs<H>,
     /// What to do.
     pub kind: Kind<H>,
@@ -31,13 +31,13 @@ pub enum Kind<H> {
         /// The new owner.
         to: H,
     },
-    /// Copies all members at one moment, for a backup or a snapshot.
+    /// Copies all items at one moment, for a backup or a snapshot.
     Capture,
-    /// Exchanges the content of all members, and sets the old content aside.
+    /// Exchanges the content of all items, and sets the old content aside.
     Replace,
-    /// Deletes members.
+    /// Deletes items.
     Delete {
-        /// The members to delete.
+        /// The items to delete.
         ids: BTreeSet<DataId>,
         /// Whether to set the files aside, because the user is not there to confirm.
         set_aside: bool,
@@ -60,7 +60,7 @@ pub struct Operation<H> {
     pub request: Request<H>,
     /// Numbers the operations of a host. Unlike a request id, it cannot be used again.
     pub serial: u64,
-    /// The members that had automatic failover before.
+    /// The items that had automatic failover before.
     pub was_auto: BTreeSet<DataId>,
     /// The epochs that it began. Empty until it commits, after which it cannot be cancelled.
     pub committed: Epochs<H>,
@@ -119,7 +119,7 @@ impl<H> Operation<H> {
         self.outcome().is_none() && self.committed.is_empty()
     }
 
-    /// Returns true if it changes the files of a member, or needs them quiesced.
+    /// Returns true if it changes the files of an item, or needs them quiesced.
     pub(crate) fn affects(&self, id: DataId) -> bool {
         match &self.request.kind {
             Kind::Move { .. } | Kind::Capture | Kind::Replace => true,

@@ -25,11 +25,11 @@ pub enum Refusal {
     NoCopy,
     /// The request would tear a set, or names data outside it.
     #[error("the request does not match the members of the data set")]
-    WrongMembers,
-    /// A member is not on its disk.
+    WrongItems,
+    /// An item is not on its disk.
     #[error("the data is missing from its disk")]
     Missing,
-    /// A member is in an open operation.
+    /// An item is in an open operation.
     #[error("another operation is in progress")]
     Busy,
     /// The target of a move is this host, unknown or unreachable.
@@ -127,28 +127,27 @@ fn check<H: Host>(view: &View<'_, H>, request: &Request<H>) -> Result<(), Refusa
         let holding = view.ledger.holding(*id).ok_or(absent)?;
         let is_suitable = match holding.role {
             Role::Copy(_) => is_promotion,
-            Role::Owner => !is_promotion && holding.members[id] == *epoch,
+            Role::Owner => !is_promotion && holding.items[id] == *epoch,
             _ => false,
         };
         if !is_suitable {
             return Err(absent);
         }
-        let is_one_set = holding.members.keys().eq(epochs.keys());
-        let is_whole = holding.members.keys().all(|member| epochs.contains_key(member));
+        let is_one_set = holding.items.keys().eq(epochs.keys());
+        let is_whole = holding.items.keys().all(|item| epochs.contains_key(item));
         if !(is_one_set || is_whole && matches!(kind, Kind::Regroup { .. })) {
-            return Err(Refusal::WrongMembers);
+            return Err(Refusal::WrongItems);
         }
         if view.ledger.operation(*id).is_some() {
             return Err(Refusal::Busy);
         }
         // Deleting is how a user gives up data that is lost.
-        let is_there =
-            !view.is_missing(epochs) && (is_promotion || view.is_active(&holding.members));
+        let is_there = !view.is_missing(epochs) && (is_promotion || view.is_active(&holding.items));
         if !is_there && !matches!(kind, Kind::Delete { .. }) {
             return Err(Refusal::Missing);
         }
     }
-    let are_members = match kind {
+    let are_items = match kind {
         Kind::Move { to } if to == view.me || view.is_silent(to) => return Err(Refusal::BadTarget),
         Kind::Move { .. } | Kind::Capture | Kind::Replace | Kind::Promote => true,
         Kind::Delete { ids, .. } => !ids.is_empty() && ids.iter().all(|id| epochs.contains_key(id)),
@@ -158,5 +157,5 @@ fn check<H: Host>(view: &View<'_, H>, request: &Request<H>) -> Result<(), Refusa
             ids.into_iter().eq(epochs.keys())
         }
     };
-    if are_members && !epochs.is_empty() { Ok(()) } else { Err(Refusal::WrongMembers) }
+    if are_items && !epochs.is_empty() { Ok(()) } else { Err(Refusal::WrongItems) }
 }

@@ -37,11 +37,11 @@ pub(crate) fn update<H: Host>(
     }
 }
 
-/// Advances an operation whose effect on `members` has succeeded.
+/// Advances an operation whose effect on `items` has succeeded.
 pub(crate) fn finish_stage<H: Host>(
     ledger: &mut Ledger<H>,
     operation: &Operation<H>,
-    members: &Epochs<H>,
+    items: &Epochs<H>,
 ) {
     let Operation { request, stage, .. } = operation;
     match (stage, &request.kind) {
@@ -66,7 +66,7 @@ pub(crate) fn finish_stage<H: Host>(
         (Stage::Stopping, _) => enter(ledger, operation, Stage::Capturing),
         (Stage::Exchanging, _) => enter(ledger, operation, Stage::Confirming),
         (Stage::Deleting, _) => {
-            ledger.release(members);
+            ledger.release(items);
             enter(ledger, operation, Stage::Ended(Outcome::Done));
         }
         (Stage::Capturing, _) => enter(ledger, operation, Stage::Ended(Outcome::Done)),
@@ -91,11 +91,11 @@ fn commit<H: Host>(
 
 /// Returns why an operation has to be abandoned before its commit.
 fn obstacle<H: Host>(view: &View<'_, H>, operation: &Operation<H>) -> Option<Outcome> {
-    let members = &operation.request.epochs;
+    let items = &operation.request.epochs;
     if !operation.is_cancellable() {
         return None;
     }
-    if !view.is_current(members) {
+    if !view.is_current(items) {
         return Some(Outcome::Superseded);
     }
     let has_declined = |to: &H| {
@@ -104,7 +104,7 @@ fn obstacle<H: Host>(view: &View<'_, H>, operation: &Operation<H>) -> Option<Out
     };
     match &operation.request.kind {
         Kind::Delete { .. } => None,
-        _ if view.is_missing(members) => Some(Outcome::Missing),
+        _ if view.is_missing(items) => Some(Outcome::Missing),
         Kind::Move { to } if view.is_silent(to) => Some(Outcome::TargetLost),
         Kind::Move { to } if has_declined(to) => Some(Outcome::Failed),
         Kind::Move { .. }
@@ -115,15 +115,15 @@ fn obstacle<H: Host>(view: &View<'_, H>, operation: &Operation<H>) -> Option<Out
     }
 }
 
-/// Returns the outcome of a committed operation, once that of every member is certain.
+/// Returns the outcome of a committed operation, once that of every item is certain.
 fn confirmation<H: Host>(view: &View<'_, H>, operation: &Operation<H>) -> Option<Outcome> {
-    let members = operation.committed.iter();
-    let outcomes = members.map(|(id, epoch)| member_outcome(view, operation, *id, epoch));
+    let items = operation.committed.iter();
+    let outcomes = items.map(|(id, epoch)| item_outcome(view, operation, *id, epoch));
     let outcomes: Vec<Outcome> = outcomes.collect::<Option<_>>()?;
     Some(outcomes.into_iter().find(|outcome| *outcome != Outcome::Done).unwrap_or(Outcome::Done))
 }
 
-fn member_outcome<H: Host>(
+fn item_outcome<H: Host>(
     view: &View<'_, H>,
     operation: &Operation<H>,
     id: DataId,
@@ -136,8 +136,7 @@ fn member_outcome<H: Host>(
     let needs_majority = location.auto || operation.was_auto.contains(&id);
     let is_installed = |ledger: &Ledger<H>| {
         ledger.holding(id).is_some_and(|holding| {
-            holding.members[&id] >= *committed
-                && matches!(holding.role, Role::Owner | Role::Deleting)
+            holding.items[&id] >= *committed && matches!(holding.role, Role::Owner | Role::Deleting)
         })
     };
     let is_confirmed = if location.owner == *view.me {

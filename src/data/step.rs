@@ -63,10 +63,10 @@ fn apply<H: Host>(
         Input::Done(effect) | Input::Fetched(effect, _) | Input::Failed(effect)
             if !pending(view).contains(effect) => {}
         Input::Done(effect) => succeed(view, ledger, effect),
-        Input::Fetched(Effect { action, members, .. }, sequence) => {
+        Input::Fetched(Effect { action, items, .. }, sequence) => {
             if let Action::Fetch { purpose, .. } = action {
                 let copy = Standby { sequence: *sequence, purpose: *purpose, is_eligible: true };
-                ledger.hold(members.clone(), Role::Applying(copy));
+                ledger.hold(items.clone(), Role::Applying(copy));
             }
         }
         Input::Failed(effect) => fail(view, ledger, effect),
@@ -75,23 +75,23 @@ fn apply<H: Host>(
 }
 
 fn succeed<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>, effect: &Effect<H>) {
-    let Effect { members, operation, .. } = effect;
+    let Effect { items, operation, .. } = effect;
     if let Some(operation) = view.ledger.open_operations().find(|it| Some(it.serial) == *operation)
     {
-        return stages::finish_stage(ledger, operation, members);
+        return stages::finish_stage(ledger, operation, items);
     }
-    match view.ledger.role_of(members) {
+    match view.ledger.role_of(items) {
         Some(Role::Resigning) => {
-            ownership::resign(ledger, members);
-            ledger.hold(members.clone(), Role::Owner);
+            ownership::resign(ledger, items);
+            ledger.hold(items.clone(), Role::Owner);
         }
         Some(Role::Demoting) => {
             let copy = Standby { sequence: 0, purpose: Purpose::Standby, is_eligible: true };
-            ledger.hold(members.clone(), Role::Copy(copy));
+            ledger.hold(items.clone(), Role::Copy(copy));
         }
-        Some(Role::Applying(copy)) => ledger.hold(members.clone(), Role::Copy(copy)),
-        Some(Role::Installing) => ledger.hold(members.clone(), Role::Owner),
-        Some(Role::Retiring) => ledger.release(members),
+        Some(Role::Applying(copy)) => ledger.hold(items.clone(), Role::Copy(copy)),
+        Some(Role::Installing) => ledger.hold(items.clone(), Role::Owner),
+        Some(Role::Retiring) => ledger.release(items),
         Some(Role::Owner | Role::Deleting | Role::Copy(_)) | None => {}
     }
 }
@@ -130,13 +130,13 @@ fn update_operations<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>) {
 }
 
 fn update_holdings<H: Host>(view: &View<'_, H>, ledger: &mut Ledger<H>) {
-    for holding @ Holding { members, role } in &view.ledger.holdings {
+    for holding @ Holding { items, role } in &view.ledger.holdings {
         match role {
             Role::Owner | Role::Installing => ownership::update(view, ledger, holding),
-            Role::Copy(copy) => copies::update(view, ledger, members, *copy),
+            Role::Copy(copy) => copies::update(view, ledger, items, *copy),
             // A takeover has ended the deletion.
-            Role::Deleting if members.keys().all(|id| view.ledger.operation(*id).is_none()) => {
-                ledger.hold(members.clone(), Role::Retiring);
+            Role::Deleting if items.keys().all(|id| view.ledger.operation(*id).is_none()) => {
+                ledger.hold(items.clone(), Role::Retiring);
             }
             Role::Deleting
             | Role::Resigning

@@ -103,13 +103,13 @@ impl<'a, H: Host> View<'a, H> {
         self.location(id).is_some_and(|location| location.epoch > *epoch)
     }
 
-    /// Returns true if no later epoch of any member is known.
-    pub(crate) fn is_current(&self, members: &Epochs<H>) -> bool {
-        !members.iter().any(|(id, epoch)| self.is_superseded(*id, epoch))
+    /// Returns true if no later epoch of any item is known.
+    pub(crate) fn is_current(&self, items: &Epochs<H>) -> bool {
+        !items.iter().any(|(id, epoch)| self.is_superseded(*id, epoch))
     }
 
-    pub(crate) fn is_missing(&self, members: &Epochs<H>) -> bool {
-        members.keys().any(|id| self.disks.missing.contains(id))
+    pub(crate) fn is_missing(&self, items: &Epochs<H>) -> bool {
+        items.keys().any(|id| self.disks.missing.contains(id))
     }
 
     /// Returns true if `n_hosts` is a majority. With two hosts, the witness is the third voter.

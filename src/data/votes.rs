@@ -78,7 +78,7 @@ impl<'a, H: Host> View<'a, H> {
         self.is_majority(n_peers + 1, has_witness)
     }
 
-    /// Returns a term above all that are known for these members.
+    /// Returns a term above all that are known for these items.
     pub(crate) fn next_term(&self, ids: impl Iterator<Item = DataId>) -> u64 {
         let votes = ids.flat_map(|id| self.all_votes().filter_map(move |votes| votes.get(&id)));
         let terms = votes.map(|vote| vote.claim.as_ref().unwrap_or(&vote.location.epoch).term);

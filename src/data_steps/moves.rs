@@ -72,12 +72,10 @@ async fn take<H: Host>(host: &H, task: &Task, locks: &mut Vec<H::Lock>) -> Resul
     Ok(())
 }
 
-/// Returns the members by name, which is the order in which all steps lock them.
+/// Returns the items by name, which is the order in which all steps lock them.
 fn volumes(set: &SetMove) -> Vec<CreateVolume> {
-    let all = set
-        .members
-        .values()
-        .map(|member| request(set.app.as_str(), &member.key, member.spec.clone()));
+    let all =
+        set.items.values().map(|item| request(set.app.as_str(), &item.key, item.spec.clone()));
     let mut all: Vec<CreateVolume> = all.collect();
     all.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
     all
@@ -99,7 +97,7 @@ async fn fetch(
     host.check_room(name, &copy).await
 }
 
-/// Waits until nothing on this host can access the members. The core has begun to stop their services.
+/// Waits until nothing on this host can access the items. The core has begun to stop their services.
 async fn await_release(host: &impl Host, task: &Task) -> Result<(), Failure> {
     let mut waited = Duration::ZERO;
     while is_pending(host, task).await? {
@@ -117,13 +115,13 @@ async fn await_release(host: &impl Host, task: &Task) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns a member that is in use, with its container unless the agent itself is busy with it.
+/// Returns an item that is in use, with its container unless the agent itself is busy with it.
 async fn first_user(
     host: &impl Host,
     set: &SetMove,
 ) -> Result<Option<(String, Option<String>)>, Failure> {
-    for member in set.members.values() {
-        let name = member.spec.name.clone();
+    for item in set.items.values() {
+        let name = item.spec.name.clone();
         // First, because Docker only lists a container once its start is complete.
         let volume = name.clone();
         if host.query(move |core| core.is_busy_on(&volume)).await? {

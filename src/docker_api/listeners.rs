@@ -29,9 +29,9 @@ use crate::routes;
 use crate::store::Store;
 use muster_model::DockerSocket;
 
-pub(crate) const HANDOVER_SOCKET: &str = "handover.sock";
+pub(crate) const SUCCESSION_SOCKET: &str = "handover.sock";
 /// A process that takes longer hangs.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const SUCCESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections per socket, so that one project cannot starve the others. Dozzle keeps two for each container.
 const CONNECTIONS_MAX: usize = 4096;
 
@@ -45,13 +45,13 @@ pub(crate) struct Listeners {
 impl Listeners {
     /// Takes the sockets of the previous process, if there is one.
     pub(crate) fn take_over(store: Arc<Store>) -> Self {
-        let previous = UnixStream::connect(store.paths.folder.join(HANDOVER_SOCKET)).ok();
+        let previous = UnixStream::connect(store.paths.folder.join(SUCCESSION_SOCKET)).ok();
         let by_path = std::iter::from_fn(|| receive(previous.as_ref()?)).collect();
         Self { store, by_path, served: BTreeSet::new(), tasks: JoinSet::new() }
     }
 
     /// Passes all sockets on, and stops accepting connections.
-    pub(crate) fn hand_over(self, successor: tokio::net::UnixStream) -> io::Result<()> {
+    pub(crate) fn pass_sockets(self, successor: tokio::net::UnixStream) -> io::Result<()> {
         let successor = successor.into_std()?;
         successor.set_nonblocking(false)?;
         for listener in self.by_path.values() {
@@ -131,7 +131,7 @@ impl Listeners {
 }
 
 fn receive(previous: &UnixStream) -> Option<(PathBuf, UnixListener)> {
-    previous.set_read_timeout(Some(HANDOVER_TIMEOUT)).ok()?;
+    previous.set_read_timeout(Some(SUCCESSION_TIMEOUT)).ok()?;
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     recvmsg(previous, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::listeners::{HANDOVER_SOCKET, Listeners};
+use crate::listeners::{Listeners, SUCCESSION_SOCKET};
 use crate::paths::{Paths, VARIABLE, binary_id};
 use crate::peers::accept;
 use crate::store::Store;
@@ -17,7 +17,7 @@ use muster_model::catalog::Catalog;
 
 /// Interval between attempts to fetch missing details, and checks of whether the process is still needed.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for open requests after a handover.
+/// Time for open requests after a successor has the sockets.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 type Update = (Catalog, oneshot::Sender<io::Result<()>>);
@@ -53,7 +53,7 @@ async fn serve(paths: Paths) -> io::Result<()> {
     let Some((mut catalog, reply)) = inbox.recv().await else { return Ok(()) };
     store.update(&catalog).await;
     let mut listeners = Listeners::take_over(Arc::clone(&store));
-    let successors = UnixListener::from_std(paths.bind(HANDOVER_SOCKET)?)?;
+    let successors = UnixListener::from_std(paths.bind(SUCCESSION_SOCKET)?)?;
     // The agent may have stopped.
     _ = reply.send(listeners.open(&catalog.sockets).await);
     let mut resync = tokio::time::interval(RESYNC_INTERVAL);
@@ -71,7 +71,7 @@ async fn serve(paths: Paths) -> io::Result<()> {
                 _ = reply.send(listeners.open(&catalog.sockets).await);
             }
             Trigger::Successor(successor) => {
-                listeners.hand_over(successor)?;
+                listeners.pass_sockets(successor)?;
                 tokio::time::sleep(GRACE_PERIOD).await;
                 return Ok(());
             }

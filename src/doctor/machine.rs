@@ -162,22 +162,23 @@ pub(super) fn check_port(subject: &Subject) -> Finding {
         protocol: Protocol::Udp,
         mode: PortMode::Host,
     };
-    let holder =
-        muster_network::ports_taken(&[wanted]).into_iter().next().map(|(_, holder)| holder);
-    let is_agents = match &holder {
-        Some(holder) => {
-            holder.contains("muster") || holder.ends_with(&format!("(process {})", process::id()))
+    let occupant =
+        muster_network::ports_taken(&[wanted]).into_iter().next().map(|(_, occupant)| occupant);
+    let is_agents = match &occupant {
+        Some(occupant) => {
+            occupant.contains("muster")
+                || occupant.ends_with(&format!("(process {})", process::id()))
         }
-        // When an agent checks itself, its socket for both address families has no holder.
+        // When an agent checks itself, its socket for both address families has no occupant.
         None => {
             UdpSocket::bind(subject.listen).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
         }
     };
-    match (holder, subject.agent) {
+    match (occupant, subject.agent) {
         (_, AgentState::Alone | AgentState::Member) if is_agents => {
             Finding::ok("port", format!("the agent is listening on {port}/udp"))
         }
-        (Some(holder), AgentState::None) if holder.contains("muster-datapath") => {
+        (Some(occupant), AgentState::None) if occupant.contains("muster-datapath") => {
             Finding::ok("port", format!("`muster datapath` holds {port}/udp for the next agent"))
         }
         (None, AgentState::None | AgentState::Alone) => {
@@ -188,9 +189,9 @@ pub(super) fn check_port(subject: &Subject) -> Finding {
             format!("the agent is not listening on {port}/udp"),
             "pass the port the agent was started with as `--listen`",
         ),
-        (Some(holder), _) => Finding::problem(
+        (Some(occupant), _) => Finding::problem(
             "port",
-            format!("{port}/udp is already in use by {holder}"),
+            format!("{port}/udp is already in use by {occupant}"),
             "stop that program, or start the agent with `--listen 0.0.0.0:PORT`",
         ),
     }

@@ -116,7 +116,7 @@ impl Ingress {
         let shared = &self.shared;
         let problems = match command {
             ControlCommand::Listen => self.listen(files),
-            ControlCommand::HandOver => return (ControlResponse::Done, self.hand_over()),
+            ControlCommand::HandOver => return (ControlResponse::Done, self.pass_sockets()),
             ControlCommand::Serve(sites) => self.serve(sites),
             ControlCommand::Hosts(hosts) => {
                 shared.hosts.send_replace(hosts.into());
@@ -184,7 +184,7 @@ impl Ingress {
 
     /// Stops accepting connections, and returns the sockets for another process. This one ends with its last
     /// connection.
-    fn hand_over(&self) -> Vec<OwnedFd> {
+    fn pass_sockets(&self) -> Vec<OwnedFd> {
         self.shared.closing.send_replace(true);
         let shared = Arc::clone(&self.shared);
         self.runtime.spawn(async move {

@@ -23,7 +23,7 @@ use muster_compose::project::{MountType, VolumeMount};
 pub(super) struct Storage {
     /// By the key of the volume, or the path of the bind mount.
     pub(super) data: BTreeMap<String, Data>,
-    /// A name for each set of pods that must share a node, by the keys of their leaders.
+    /// A name for each set of pods that must share a node, by the keys of their main services.
     pub(super) node_groups: BTreeMap<String, String>,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Data {
     pub(super) path: String,
     /// Its mounts, with the keys of their units.
     pub(super) mounts: Vec<(String, VolumeMount)>,
-    /// Keys of the leaders of the pods that mount it.
+    /// Keys of the main services of the pods that mount it.
     pub(super) pods: BTreeSet<String>,
     /// Whether several pods can mount it at once.
     pub(super) is_shared: bool,
@@ -89,9 +89,9 @@ pub(super) fn collect(
             let data =
                 all.entry(source.clone()).or_insert_with(|| Data { kind, path, ..Data::default() });
             data.mounts.push((unit.key.clone(), mount.clone()));
-            for leader in units.pods_of(&unit.key) {
-                data.pods.insert(leader.key.clone());
-                data.is_shared |= data.pods.len() > 1 || leader.is_replicated();
+            for main in units.pods_of(&unit.key) {
+                data.pods.insert(main.key.clone());
+                data.is_shared |= data.pods.len() > 1 || main.is_replicated();
             }
         }
     }
@@ -141,7 +141,7 @@ impl Storage {
     }
 
     /// The data that a pod mounts.
-    pub(super) fn of_pod<'a>(&'a self, leader: &'a str) -> impl Iterator<Item = &'a Data> {
-        self.data.values().filter(move |data| data.pods.contains(leader))
+    pub(super) fn of_pod<'a>(&'a self, main: &'a str) -> impl Iterator<Item = &'a Data> {
+        self.data.values().filter(move |data| data.pods.contains(main))
     }
 }

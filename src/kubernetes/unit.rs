@@ -78,7 +78,7 @@ fn is_resource_rule(rule: &ScaleRule) -> bool {
 #[derive(Debug)]
 pub(super) struct Units {
     all: IndexMap<String, Unit>,
-    leaders: BTreeMap<String, String>,
+    mains: BTreeMap<String, String>,
     inlined: BTreeSet<String>,
     also_standalone: BTreeSet<String>,
     /// Units that wait for the completion of another, by its key.
@@ -122,7 +122,7 @@ impl Units {
             let (key, task) = (key.clone(), Task::Job(triggers));
             all.insert(key.clone(), Unit { key, path, name, service, task });
         }
-        let leaders = leaders(&all);
+        let mains = mains(&all);
         let mut waiting: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for unit in all.values() {
             for (key, wanted) in &unit.service.depends_on {
@@ -135,7 +135,7 @@ impl Units {
         for unit in
             all.values().filter(|unit| unit.task == Task::Once && replicas(&unit.service) > 0)
         {
-            let is_alone = leaders.get(&unit.key).is_none_or(|leader| *leader == unit.key);
+            let is_alone = mains.get(&unit.key).is_none_or(|main| *main == unit.key);
             if let Some(waiting) = waiting.get(&unit.key).filter(|_| is_alone) {
                 inlined.insert(unit.key.clone());
                 let waiting: Vec<&Unit> = waiting.iter().filter_map(|key| all.get(key)).collect();
@@ -150,7 +150,7 @@ impl Units {
             links.entry(key.to_owned()).or_default().push(alias.to_owned());
         }
         let names = all.values().map(|unit| unit.name.clone()).collect();
-        Self { all, leaders, inlined, also_standalone, waiting, links, names }
+        Self { all, mains, inlined, also_standalone, waiting, links, names }
     }
 
     /// In the order of the file.
@@ -172,37 +172,37 @@ impl Units {
         self.links.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// The units of each pod, its leader first.
+    /// The units of each pod, its main service first.
     pub(super) fn pods(&self) -> Vec<Vec<&Unit>> {
         let mut pods: IndexMap<&str, Vec<&Unit>> = IndexMap::new();
         let has_own =
             |unit: &&Unit| !self.is_init_container(&unit.key) || self.also_has_workload(&unit.key);
         for unit in self.all.values().filter(has_own) {
-            pods.entry(self.leader(&unit.key)).or_default().push(unit);
+            pods.entry(self.main_of(&unit.key)).or_default().push(unit);
         }
-        for (leader, units) in &mut pods {
-            units.sort_by_key(|unit| unit.key != *leader);
+        for (main, units) in &mut pods {
+            units.sort_by_key(|unit| unit.key != *main);
         }
         pods.into_values().collect()
     }
 
-    /// The leader of the pod that a unit is in. It shares its network.
-    pub(super) fn leader<'a>(&'a self, key: &'a str) -> &'a str {
-        self.leaders.get(key).map_or(key, String::as_str)
+    /// The main service of the pod that a unit is in. It shares its network.
+    pub(super) fn main_of<'a>(&'a self, key: &'a str) -> &'a str {
+        self.mains.get(key).map_or(key, String::as_str)
     }
 
-    /// The leaders of all pods that run a unit.
+    /// The main services of all pods that run a unit.
     pub(super) fn pods_of<'a>(&'a self, key: &'a str) -> Vec<&'a Unit> {
-        let (mut open, mut seen, mut leaders) = (vec![key], BTreeSet::new(), BTreeSet::new());
+        let (mut open, mut seen, mut mains) = (vec![key], BTreeSet::new(), BTreeSet::new());
         while let Some(key) = open.pop() {
             if !self.is_init_container(key) || self.also_has_workload(key) {
-                leaders.insert(self.leader(key));
+                mains.insert(self.main_of(key));
             }
             if self.is_init_container(key) && seen.insert(key) {
                 open.extend(self.waiting.get(key).into_iter().flatten().map(String::as_str));
             }
         }
-        leaders.into_iter().filter_map(|key| self.all.get(key)).collect()
+        mains.into_iter().filter_map(|key| self.all.get(key)).collect()
     }
 
     /// Returns true if it runs as an init container of the units that wait for it.
@@ -221,23 +221,23 @@ impl Units {
     }
 }
 
-/// The leader of each unit's pod. Follows each chain of `network_mode` once.
-fn leaders(all: &IndexMap<String, Unit>) -> BTreeMap<String, String> {
-    let mut leaders: BTreeMap<String, String> = BTreeMap::new();
+/// The main service of each unit's pod. Follows each chain of `network_mode` once.
+fn mains(all: &IndexMap<String, Unit>) -> BTreeMap<String, String> {
+    let mut mains: BTreeMap<String, String> = BTreeMap::new();
     for unit in all.values() {
         let mut chain = vec![unit];
         // The loader refuses cycles; the bound is for projects from other sources.
         while let Some(last) = chain.last().filter(|_| chain.len() <= all.len())
-            && !leaders.contains_key(&last.key)
+            && !mains.contains_key(&last.key)
             && let Some(next) = namespace_owner(&last.service).and_then(|key| all.get(key))
         {
             chain.push(next);
         }
         let last = &chain[chain.len() - 1].key;
-        let leader = leaders.get(last).unwrap_or(last).clone();
-        leaders.extend(chain.into_iter().map(|unit| (unit.key.clone(), leader.clone())));
+        let main = mains.get(last).unwrap_or(last).clone();
+        mains.extend(chain.into_iter().map(|unit| (unit.key.clone(), main.clone())));
     }
-    leaders
+    mains
 }
 
 /// Returns true if a choice of profiles can enable a unit without any that waits for it.

@@ -165,3 +165,15 @@ pub(crate) mod volume_backup_together {
     #[deprecated = "renamed"]
     pub use crate::volumes::backups::together::Barriers as Meetings;
 }
+
+pub(crate) mod shares {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::volumes::shares::other_writer as holder;
+}
+
+pub(crate) mod uses {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::volumes::uses::host_of_data as holder;
+}

@@ -99,9 +99,9 @@ pub fn decide(
         targets(view.state, revision, &rollouts, &scalings),
         previous_specs(view, revision, &rollouts),
     );
-    // Companions are placed together with their leaders.
+    // Companions are placed together with their main services.
     for targets in [&mut wanted, &mut formers] {
-        targets.retain(|service, _| revision.leader(service) == *service);
+        targets.retain(|service, _| revision.main_of(service) == *service);
         reserve_sizes(targets, &sizes);
     }
     let mut planner = Planner::new(view, app, revision, (&wanted, &formers), load_of_others);

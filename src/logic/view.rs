@@ -310,7 +310,7 @@ impl<'a> ClusterView<'a> {
     /// Returns the host that is used for a volume without a known location: one that reports it and has not lost it
     /// or handed it over, live ones first.
     pub fn volume_host(&self, name: &str) -> Option<&'a HostId> {
-        let holders = self.hosts.iter().filter(|(_, host)| host.facts.has_volume(name));
+        let homes = self.hosts.iter().filter(|(_, host)| host.facts.has_volume(name));
         let is_old = |host: &HostId| {
             let own = self.state.standbys_of(host);
             // While its app is down, a host does not act on a takeover.
@@ -319,7 +319,7 @@ impl<'a> ClusterView<'a> {
             let is_superseded = takeovers.any(|it| it.supersedes(host) && done < Some(&it.number));
             (is_superseded, own.is_some_and(|own| own.handed_over.contains_key(name)))
         };
-        holders.map(|(id, host)| (is_old(id), host.liveness, *id)).min().map(|(.., host)| host)
+        homes.map(|(id, host)| (is_old(id), host.liveness, *id)).min().map(|(.., host)| host)
     }
 
     /// Returns the name of a host.

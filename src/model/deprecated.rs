@@ -4,8 +4,9 @@ pub(crate) mod model {
     #[doc(hidden)]
     #[deprecated = "renamed"]
     pub use crate::{
-        DataOrigin as Begins, InvalidPieceKey as NoPieceKey, ManualReplicas as AskedReplicas,
-        MoveBackoff as Setback, PreStopHooks as Farewell, ProbeAction as Ask, RunAction as RunWish,
+        DataOrigin as Begins, DeviceAccess as Handover, DrainRules as HandoverRules,
+        InvalidPieceKey as NoPieceKey, ManualReplicas as AskedReplicas, MoveBackoff as Setback,
+        PreStopHooks as Farewell, ProbeAction as Ask, RunAction as RunWish,
         SERVE_COMMAND as HANDOVER_COMMAND, SkipReason as WhyLeftOut, SkippedRun as LeftOut,
     };
 
@@ -46,4 +47,12 @@ pub(crate) mod cron {
     #[doc(hidden)]
     #[deprecated = "renamed"]
     pub use crate::cron::MISFIRE_THRESHOLD as LATE;
+}
+
+impl crate::SealedRevision {
+    #[doc(hidden)]
+    #[deprecated = "use `main_of`"]
+    pub fn leader<'a>(&'a self, service: &'a crate::ServiceName) -> &'a crate::ServiceName {
+        self.main_of(service)
+    }
 }

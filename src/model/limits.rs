@@ -276,10 +276,10 @@ fn check_app(revision: &Revision) -> Result<(), Limit> {
     Ok(())
 }
 
-/// Like [`peak_replicas`], but the members of a pod have as many replicas as its leader.
+/// Like [`peak_replicas`], but the members of a pod have as many replicas as its main service.
 fn n_replicas(revision: &Revision, deployment: &Deployment, n_hosts: usize) -> u64 {
-    let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
-    peak_replicas(deployment, n_hosts).max(leader.map_or(1, |it| peak_replicas(it, n_hosts)))
+    let main = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
+    peak_replicas(deployment, n_hosts).max(main.map_or(1, |it| peak_replicas(it, n_hosts)))
 }
 
 /// Returns the highest number of replicas that a deployment can reach, and at least 1.

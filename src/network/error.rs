@@ -81,14 +81,14 @@ pub enum NetworkError {
         cause: io::Error,
     },
     /// muster does not use the port here, so the other program keeps working.
-    #[error("cannot publish {protocol} port {address} on this host: it is in use by {holder}")]
+    #[error("cannot publish {protocol} port {address} on this host: it is in use by {occupant}")]
     Taken {
         /// `tcp`, `udp` or `sctp`.
         protocol: &'static str,
         /// Address and port.
         address: SocketAddr,
         /// Describes the program that uses it.
-        holder: String,
+        occupant: String,
     },
     /// The other ports of the range are published.
     #[error(

@@ -1,9 +1,9 @@
 //! The driver for floating addresses: reports what the kernel has, and executes the decisions of the election.
 //!
-//! [`interfaces`] assigns an address, [`neighbors`] probes and announces it, and [`handover`] keeps connections to the
+//! [`interfaces`] assigns an address, [`neighbors`] probes and announces it, and [`drain`] keeps connections to the
 //! previous holder working.
 
-mod handover;
+mod drain;
 pub(crate) mod interfaces;
 mod neighbors;
 
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use self::handover::{Firewall, Handover};
+use self::drain::{Drain, Firewall};
 use self::interfaces::{Interface, Location};
 use self::neighbors::Neighbors;
 use crate::{NetworkError, conntrack, send_if_changed};
@@ -59,7 +59,7 @@ impl Lifecycle {
         *self.has_rules.borrow() && !*self.is_stopping.borrow()
     }
 
-    /// Reports whether there is nothing left to hand over.
+    /// Reports whether there is nothing left to release.
     pub fn set_can_stop(&self, can_stop: bool) {
         send_if_changed(&self.can_stop, can_stop);
     }
@@ -94,7 +94,7 @@ pub async fn check(address: IpAddr, probe: bool) -> Result<FloatingLink, Network
 /// Removes all floating addresses and their rules.
 pub(crate) async fn remove_all() -> Result<(), NetworkError> {
     let addresses = interfaces::remove(|_, _| true).await;
-    handover::remove().await;
+    drain::remove().await;
     addresses
 }
 
@@ -178,7 +178,7 @@ impl Driver {
     /// Starts to apply the rules of all addresses.
     pub fn commit(&self) {
         let all = self.addresses.iter().map(|(address, state)| {
-            (*address, Handover { interface: state.location.interface, rules: state.actions.rules })
+            (*address, Drain { interface: state.location.interface, rules: state.actions.rules })
         });
         self.firewall.set(all.collect());
     }

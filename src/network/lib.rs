@@ -71,7 +71,7 @@ pub use crate::deprecated::*;
 
 /// The device that carries this host's pool address.
 pub const DEVICE: &str = "muster0";
-/// The command line of the ingress. It never counts as the holder of a port, since it gives way to published ones.
+/// The command line of the ingress. It never counts as the occupant of a port, since it gives way to published ones.
 pub const INGRESS_COMMAND: [&str; 2] = ["muster", "ingress-proxy"];
 /// Prefix of the names of muster's Docker bridges (see [`muster_model::addresses::bridge_name`]).
 const BRIDGE_PREFIX: &str = "mst";
@@ -171,14 +171,14 @@ pub fn conflicting_ports(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Prot
 /// Returns those of `ports` that are unavailable here, each with a description of the program that uses it. Only for
 /// new ports, as those reserved by this agent also count as taken.
 pub fn ports_taken(ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
-    let holder = |port: &PublishedPort| {
+    let occupant = |port: &PublishedPort| {
         let places =
             sockets::bind_addresses(port.host_ip, port.protocol, port.published).into_iter();
-        let mut holders =
+        let mut occupants =
             places.filter_map(|(protocol, at)| listeners::find_conflict(protocol, at));
-        Some((port.clone(), holders.next()?))
+        Some((port.clone(), occupants.next()?))
     };
-    ports.iter().filter_map(holder).collect()
+    ports.iter().filter_map(occupant).collect()
 }
 
 /// Only notifies watchers if the value has changed.

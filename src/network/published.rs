@@ -66,11 +66,11 @@ impl PortReservations {
                 }
                 Err(_) => {
                     // `None` if the port is used by our own resolver or ingress, or was released just now.
-                    let Some(holder) = listeners::find_conflict(protocol, address) else {
+                    let Some(occupant) = listeners::find_conflict(protocol, address) else {
                         continue;
                     };
                     let protocol = protocol.as_str();
-                    problems.push(NetworkError::Taken { protocol, address, holder });
+                    problems.push(NetworkError::Taken { protocol, address, occupant });
                     taken.insert(bind_address);
                 }
             }
@@ -130,9 +130,9 @@ mod tests {
     #[tokio::test]
     async fn reserved_port_blocks_listeners_until_released() {
         let port = free_port();
-        let mut holder = PortReservations::default();
+        let mut occupant = PortReservations::default();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
-            assert!(holder.ensure(&published(port, protocol)).1.is_empty());
+            assert!(occupant.ensure(&published(port, protocol)).1.is_empty());
             let bound = match protocol {
                 Protocol::Tcp => TcpListener::bind(("127.0.0.1", port)).map(|_| ()),
                 Protocol::Udp => UdpSocket::bind(("127.0.0.1", port)).map(|_| ()),
@@ -140,15 +140,15 @@ mod tests {
             };
             assert_eq!(bound.unwrap_err().kind(), io::ErrorKind::AddrInUse);
         }
-        assert!(holder.ensure(&BTreeSet::new()).1.is_empty());
+        assert!(occupant.ensure(&BTreeSet::new()).1.is_empty());
         TcpListener::bind(("127.0.0.1", port)).unwrap();
     }
 
     #[tokio::test]
     async fn reserved_port_refuses_connections_immediately() {
         let port = free_port();
-        let mut holder = PortReservations::default();
-        assert!(holder.ensure(&published(port, Protocol::Tcp)).1.is_empty());
+        let mut occupant = PortReservations::default();
+        assert!(occupant.ensure(&published(port, Protocol::Tcp)).1.is_empty());
         let error = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
@@ -159,10 +159,10 @@ mod tests {
         let port = other.local_addr().unwrap().port();
         let items = published(port, Protocol::Tcp);
         let (taken, problems) = PortReservations::default().ensure(&items);
-        let [NetworkError::Taken { holder, .. }] = problems.as_slice() else {
+        let [NetworkError::Taken { occupant, .. }] = problems.as_slice() else {
             panic!("{problems:?}")
         };
-        assert!(holder.ends_with(&format!("(process {})", std::process::id())), "{holder}");
+        assert!(occupant.ends_with(&format!("(process {})", std::process::id())), "{occupant}");
         assert!(items.iter().all(|item| is_taken(&taken, item)));
     }
 
@@ -175,12 +175,12 @@ mod tests {
         drop(other.accept().unwrap());
         assert_eq!(std::io::Read::read(&mut client, &mut [0]).unwrap(), 0);
         drop((client, other));
-        let mut holder = PortReservations::default();
+        let mut occupant = PortReservations::default();
         for _ in 0..2 {
-            let (taken, problems) = holder.ensure(&published(address.port(), Protocol::Tcp));
+            let (taken, problems) = occupant.ensure(&published(address.port(), Protocol::Tcp));
             assert!(taken.is_empty() && problems.is_empty(), "{problems:?}");
         }
-        assert!(holder.held.values().all(|held| !held.is_settled()), "it is tried again");
+        assert!(occupant.held.values().all(|held| !held.is_settled()), "it is tried again");
     }
 
     #[test]

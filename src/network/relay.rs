@@ -99,8 +99,12 @@ impl Relays {
                 }
             } else if cause.kind() == io::ErrorKind::AddrNotAvailable {
                 tracing::trace!(%address, "not an address of this host");
-            } else if let Some(holder) = listeners::find_conflict(protocol, address) {
-                problems.push(NetworkError::Taken { protocol: protocol.as_str(), address, holder });
+            } else if let Some(occupant) = listeners::find_conflict(protocol, address) {
+                problems.push(NetworkError::Taken {
+                    protocol: protocol.as_str(),
+                    address,
+                    occupant,
+                });
             }
         }
         problems

@@ -88,10 +88,10 @@ pub fn set_own_group(command: &mut Command) {
 }
 
 /// Kills the remaining processes of such a group.
-pub fn kill_group(leader: u32) {
-    if let Some(leader) = leader.try_into().ok().and_then(Pid::from_raw) {
+pub fn kill_group(group_id: u32) {
+    if let Some(group_id) = group_id.try_into().ok().and_then(Pid::from_raw) {
         // Usually the group is empty. Its id is not reused while it has members.
-        let _ = kill_process_group(leader, Signal::KILL);
+        let _ = kill_process_group(group_id, Signal::KILL);
     }
 }
 

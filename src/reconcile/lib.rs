@@ -636,7 +636,7 @@ impl HostMachine {
             return;
         }
         let free_name = self.free_name(desired).filter(|_| step.is_none());
-        let joins = self.leader(desired).map(|leader| leader.id.clone());
+        let joins = self.main_of(desired).map(|main| main.id.clone());
         match prepare(desired, step) {
             Ok(run) => {
                 let run = RunReplica { usual_name: free_name, joins, ..run };

@@ -10,14 +10,17 @@ use muster_model::{
 /// Required headroom above the current memory usage when lowering a limit, as the usage may grow in the meantime.
 const HEADROOM: f64 = 1.1;
 
-/// Returns the reservation of a deployment or pod, with the current sizes of its members instead of those in the
+/// Returns the reservation of a deployment or pod, with the current sizes of its services instead of those in the
 /// Compose file.
-pub fn reserve<'d>(whole: &mut Deployment, members: impl Iterator<Item = (&'d Resources, Size)>) {
+pub fn reserve<'d>(
+    whole: &mut Deployment,
+    pod_services: impl Iterator<Item = (&'d Resources, Size)>,
+) {
     let all = &mut whole.container.resources;
     let other = |all: u64, own: u64, size: Option<u64>| {
         size.map_or(all, |size| all.saturating_sub(own).saturating_add(size))
     };
-    for (own, size) in members {
+    for (own, size) in pod_services {
         let (cpu, memory) = (own.cpu_reserved_millis, own.memory_reserved);
         all.cpu_reserved_millis = other(all.cpu_reserved_millis, cpu, size.cpu_millis);
         all.memory_reserved = other(all.memory_reserved, memory, size.memory);

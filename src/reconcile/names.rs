@@ -63,7 +63,7 @@ impl HostMachine {
         let mut all = self.seen.containers.iter().chain(&self.seen.steps);
         let (container, name) = match all.find(|container| container.name == desired.name) {
             None => (own, desired.name.clone()),
-            Some(holder) if holder.replica == own.replica => (holder, unique(holder)),
+            Some(occupant) if occupant.replica == own.replica => (occupant, unique(occupant)),
             // Another replica has the name. It may be waiting for the current name of this one.
             Some(_) if own.name != unique(own) => (own, unique(own)),
             Some(_) => return None,

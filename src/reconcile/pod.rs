@@ -9,23 +9,23 @@ use muster_model::{Container, ContainerState, ReplicaId, RestartPolicy, ServiceN
 impl HostMachine {
     /// Returns true if the network that a container needs exists.
     pub(super) fn network_exists(&self, desired: &Desired<'_>) -> bool {
-        self.awaited_leader(desired).is_none()
+        self.awaited_main(desired).is_none()
     }
 
     /// Returns the service that has to be running first.
-    pub(super) fn awaited_leader<'d>(&self, desired: &'d Desired<'_>) -> Option<&'d ServiceName> {
-        let leader = desired.deployment.joins.as_ref()?;
-        let runs = self.leader(desired).is_some_and(|joined| {
+    pub(super) fn awaited_main<'d>(&self, desired: &'d Desired<'_>) -> Option<&'d ServiceName> {
+        let main = desired.deployment.joins.as_ref()?;
+        let runs = self.main_of(desired).is_some_and(|joined| {
             matches!(joined.state, ContainerState::Running | ContainerState::Paused)
         });
-        (!runs).then_some(leader)
+        (!runs).then_some(main)
     }
 
     /// Returns true if a running container's shared network no longer exists. One that runs to completion is not
     /// restarted because of this.
     pub(super) fn has_lost_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
         desired.deployment.restart != RestartPolicy::Never
-            && self.leader(desired).is_some_and(|joined| {
+            && self.main_of(desired).is_some_and(|joined| {
                 joined.state == ContainerState::Running && joined.started > own.started
             })
     }
@@ -37,13 +37,13 @@ impl HostMachine {
         own: &Container,
         all: &[Desired<'_>],
     ) -> Option<Ipv4Addr> {
-        let address = self.leader(desired).unwrap_or(own).addresses.values().next().copied();
+        let address = self.main_of(desired).unwrap_or(own).addresses.values().next().copied();
         address.or_else(|| {
             let own = &desired.assignment.replica;
             let service = desired.deployment.joins.as_ref().unwrap_or(&own.service);
-            let leader = ReplicaId { service: service.clone(), ..own.clone() };
-            let leader = all.iter().find(|one| one.assignment.replica == leader)?;
-            let mode = leader.deployment.container.network_mode.as_deref();
+            let main = ReplicaId { service: service.clone(), ..own.clone() };
+            let main = all.iter().find(|one| one.assignment.replica == main)?;
+            let mode = main.deployment.container.network_mode.as_deref();
             (mode == Some("host")).then_some(Ipv4Addr::LOCALHOST)
         })
     }
@@ -52,16 +52,16 @@ impl HostMachine {
     /// has to be replaced too, unless it runs to completion.
     pub(super) fn has_stale_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
         let is_former =
-            |(joins, leader): (&String, &Container)| *joins != leader.id && *joins != leader.name;
+            |(joins, main): (&String, &Container)| *joins != main.id && *joins != main.name;
         desired.deployment.restart != RestartPolicy::Never
-            && own.joins.as_ref().zip(self.leader(desired)).is_some_and(is_former)
+            && own.joins.as_ref().zip(self.main_of(desired)).is_some_and(is_former)
     }
 
     /// Returns the container whose network a companion shares.
-    pub(super) fn leader(&self, desired: &Desired<'_>) -> Option<&Container> {
-        let leader = desired.deployment.joins.as_ref()?;
+    pub(super) fn main_of(&self, desired: &Desired<'_>) -> Option<&Container> {
+        let main = desired.deployment.joins.as_ref()?;
         let own = desired.assignment;
-        let replica = ReplicaId { service: leader.clone(), ..own.replica.clone() };
+        let replica = ReplicaId { service: main.clone(), ..own.replica.clone() };
         let is_it = |c: &&Container| c.replica == replica && c.generation == own.generation;
         self.seen.containers.iter().find(is_it)
     }

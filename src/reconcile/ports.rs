@@ -39,7 +39,7 @@ pub fn awaited_ports(
     service: &ServiceName,
     deployment: &Deployment,
 ) -> BTreeSet<u16> {
-    let is_pod = !revision.companions(revision.leader(service)).is_empty();
+    let is_pod = !revision.companions(revision.main_of(service)).is_empty();
     if deployment.checks.ready.is_some() || is_pod || !can_be_probed(deployment) {
         return BTreeSet::new();
     }

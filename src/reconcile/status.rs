@@ -195,9 +195,9 @@ impl HostMachine {
                     .or(answers)
                     .or_else(|| reason(phase, container.as_ref(), &instance, limit))
                     .or_else(|| {
-                        let leader = self.awaited_leader(desired);
-                        let leader = leader.filter(|_| !runs && !is_terminal(phase))?;
-                        Some(format!("waiting for `{leader}`, whose network it shares"))
+                        let main = self.awaited_main(desired);
+                        let main = main.filter(|_| !runs && !is_terminal(phase))?;
+                        Some(format!("waiting for `{main}`, whose network it shares"))
                     }),
             },
             container: match &step {

@@ -691,19 +691,19 @@ fn row_28_oom_kill_is_reported_and_restarts_the_container() {
 }
 
 #[test]
-fn device_is_reassigned_after_its_holder_exits() {
+fn device_is_reassigned_after_its_occupant_exits() {
     let devices = vec![vec!["GPU-1".to_owned()]];
     let mut bench = Harness::new(&[Assignment { devices, ..assignment(2, 1) }]);
-    let holder = |state| Container {
+    let occupant = |state| Container {
         devices: BTreeSet::from(["GPU-1".to_owned()]),
         ..container(1, 1, state)
     };
     let runs = |operations: &[(OperationId, Operation)]| {
         operations.iter().any(|(_, operation)| matches!(operation, Operation::Run(_)))
     };
-    assert!(!runs(&bench.observe(&[holder(RUNNING)])));
-    assert!(!runs(&bench.observe(&[holder(ContainerState::Changing)])));
-    assert!(runs(&bench.observe(&[holder(EXITED)])));
+    assert!(!runs(&bench.observe(&[occupant(RUNNING)])));
+    assert!(!runs(&bench.observe(&[occupant(ContainerState::Changing)])));
+    assert!(runs(&bench.observe(&[occupant(EXITED)])));
 }
 
 #[test]

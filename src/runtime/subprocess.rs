@@ -73,8 +73,8 @@ struct ProcessGroup(Option<u32>);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        if let Some(leader) = self.0 {
-            muster_os::kill_group(leader);
+        if let Some(group_id) = self.0 {
+            muster_os::kill_group(group_id);
         }
     }
 }

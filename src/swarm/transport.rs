@@ -576,7 +576,7 @@ impl Shared {
     }
 }
 
-/// Returns the holder of the peer's certificate.
+/// Returns the bearer of the peer's certificate.
 fn bearer(connection: &quinn::Connection) -> Option<Bearer> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     tls::bearer_of(chain.first()?, None).ok()

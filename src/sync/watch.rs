@@ -1,7 +1,7 @@
 //! Tracks the changes in folders, so that an update of a copy need not visit every file.
 //!
 //! `events` collects what inotify reports, and `tree` adds what it misses. Whenever the result is in doubt, a cursor
-//! stops being valid, and its holder compares all files.
+//! stops being valid, and its owner compares all files.
 
 mod events;
 mod open_files;

@@ -43,7 +43,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         attempt: 0,
         checks: health::convert(scope),
         order: None,
-        joins: pods::leader(scope.project, scope.key),
+        joins: pods::main_of(scope.project, scope.key),
         autoscale,
         vertical,
         life: if is_job(scope.service) { Life::OneShot } else { Life::Endless },

@@ -12,7 +12,7 @@ const CHAIN_MAX: usize = 16;
 
 /// Returns the service whose network another service shares. `None` if it has its own network, or
 /// if the other one does not exist.
-pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
+pub(super) fn main_of(project: &Project, key: &str) -> Option<ServiceName> {
     let mut passed = BTreeSet::from([key]);
     let mut joined = joined_service(project, key)?;
     // Follow a chain of services to the one that owns the network.
@@ -27,8 +27,8 @@ pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
 
 /// Returns true if a service joins the network of another, or another joins its network.
 pub(super) fn shares_network(project: &Project, key: &str) -> bool {
-    let joins = |other: &String| leader(project, other).is_some_and(|it| it.as_str() == key);
-    leader(project, key).is_some() || project.services.keys().any(joins)
+    let joins = |other: &String| main_of(project, other).is_some_and(|it| it.as_str() == key);
+    main_of(project, key).is_some() || project.services.keys().any(joins)
 }
 
 /// Returns the service that `network_mode` names.
@@ -43,22 +43,22 @@ fn joined_service<'a>(project: &'a Project, key: &str) -> Option<&'a str> {
     services.find(|(_, service)| is_it(service)).map(|(key, _)| key.as_str())
 }
 
-/// Returns the service that determines the number of replicas: the leader, or the service itself.
-pub(super) fn leader_or_self<'a>(project: &'a Project, key: &str, own: &'a Service) -> &'a Service {
-    leader(project, key).and_then(|leader| project.services.get(leader.as_str())).unwrap_or(own)
+/// Returns the service that determines the number of replicas: the main service, or the service itself.
+pub(super) fn main_or_self<'a>(project: &'a Project, key: &str, own: &'a Service) -> &'a Service {
+    main_of(project, key).and_then(|main| project.services.get(main.as_str())).unwrap_or(own)
 }
 
 /// Notes keys that conflict with a shared network. Returns false if the service has its own.
 pub(super) fn check(scope: &mut Scope<'_>) -> bool {
-    let Some(leader) = leader(scope.project, scope.key) else {
+    let Some(main) = main_of(scope.project, scope.key) else {
         return false;
     };
     let service = scope.service;
-    let theirs = format!("it shares the network of `{leader}`");
+    let theirs = format!("it shares the network of `{main}`");
     if !service.ports.is_empty() {
-        scope.refused("ports", theirs.clone(), &format!("publish them on `{leader}`"));
+        scope.refused("ports", theirs.clone(), &format!("publish them on `{main}`"));
     }
-    let remedy = format!("set it on `{leader}`");
+    let remedy = format!("set it on `{main}`");
     let given = [
         ("hostname", service.hostname.is_some()),
         ("domainname", service.domainname.is_some()),
@@ -72,34 +72,34 @@ pub(super) fn check(scope: &mut Scope<'_>) -> bool {
         scope.ignored(key, theirs.clone(), &remedy);
     }
     if service.container_name.as_deref().is_some_and(|name| name != scope.key) {
-        let reason = format!("{theirs}, so other services only find it by the names of `{leader}`");
+        let reason = format!("{theirs}, so other services only find it by the names of `{main}`");
         scope.approximated("container_name", reason, "");
     }
-    let Some(led) = scope.project.services.get(leader.as_str()) else { return true };
+    let Some(led) = scope.project.services.get(main.as_str()) else { return true };
     if replica_count(service) != replica_count(led) || is_global(service) != is_global(led) {
         let reason = format!("{theirs}, and so has the same number of replicas");
         scope.approximated("deploy.replicas", reason, &remedy);
     }
     let deploy = service.deploy.as_ref();
     if deploy.is_some_and(|deploy| deploy.update_config.is_some()) {
-        let reason = format!("it is replaced together with `{leader}`");
+        let reason = format!("it is replaced together with `{main}`");
         scope.ignored("deploy.update_config", reason, &remedy);
     }
     if led.depends_on.contains_key(scope.key) {
-        let reason = format!("{theirs}, but `{leader}` depends on it");
-        let remedy = format!("remove `{}` from `depends_on` of `{leader}`", scope.key);
+        let reason = format!("{theirs}, but `{main}` depends on it");
+        let remedy = format!("remove `{}` from `depends_on` of `{main}`", scope.key);
         scope.refused("network_mode", reason, &remedy);
     }
     true
 }
 
-/// Gives services with a shared network as many replicas as their leader.
+/// Gives services with a shared network as many replicas as their main service.
 pub(super) fn align_replicas(deployments: &mut BTreeMap<ServiceName, Deployment>) {
     let counts: BTreeMap<ServiceName, _> =
         deployments.iter().map(|(name, deployment)| (name.clone(), deployment.replicas)).collect();
     for deployment in deployments.values_mut() {
-        let leader = deployment.joins.as_ref();
-        if let Some(replicas) = leader.and_then(|leader| counts.get(leader)) {
+        let main = deployment.joins.as_ref();
+        if let Some(replicas) = main.and_then(|main| counts.get(main)) {
             deployment.replicas = *replicas;
         }
     }

@@ -23,11 +23,11 @@ pub fn failure<'s>(
     revision: &SealedRevision,
     service: &ServiceName,
 ) -> Option<&'s str> {
-    let (plan, leader) = (state.plan(&revision.app)?, revision.leader(service));
-    let attempt = revision.deployment(leader)?.attempt;
-    let rollout = plan.rollouts.get(leader).filter(|rollout| {
+    let (plan, main) = (state.plan(&revision.app)?, revision.main_of(service));
+    let attempt = revision.deployment(main)?.attempt;
+    let rollout = plan.rollouts.get(main).filter(|rollout| {
         rollout.stage.is_back()
-            && revision.container_hash(leader) == Some(&rollout.spec_hash)
+            && revision.container_hash(main) == Some(&rollout.spec_hash)
             && rollout.attempt == attempt
     });
     if let Some(rollout) = rollout {
@@ -37,11 +37,11 @@ pub fn failure<'s>(
     // then, which may be a later `scale` or `restart`.
     let has_same_spec = |later: &SealedRevision| {
         later.sequence() >= revision.sequence()
-            && later.container_hash(leader) == revision.container_hash(leader)
-            && later.deployment(leader).is_some_and(|deployment| deployment.attempt == attempt)
+            && later.container_hash(main) == revision.container_hash(main)
+            && later.deployment(main).is_some_and(|deployment| deployment.attempt == attempt)
     };
     let (_, reason) = plan.undone.iter().find_map(|(id, summary)| {
-        let found = summary.split_once(&format!("`{leader}`: "))?;
+        let found = summary.split_once(&format!("`{main}`: "))?;
         state.revision(&revision.app, id).is_some_and(has_same_spec).then_some(found)
     })?;
     reason.split("; `").next()

@@ -152,8 +152,8 @@ pub fn failures(state: &State) -> Vec<Finding> {
         else {
             continue;
         };
-        let leaders = last.deployments.iter().filter(|(name, _)| last.leader(name) == *name);
-        found.extend(leaders.filter_map(|(name, deployment)| {
+        let mains = last.deployments.iter().filter(|(name, _)| last.main_of(name) == *name);
+        found.extend(mains.filter_map(|(name, deployment)| {
             let (subject, reason) = (format!("{app}/{name}"), failure(state, last, name)?);
             let image = ImageName::of(&deployment.container);
             let message = format!(

@@ -87,8 +87,8 @@ impl AppDecisions {
         let watched: Vec<_> =
             watched.map(|(service, decision)| (service.file.clone(), decision.clone())).collect();
         let all: Vec<_> = self.services.iter().map(|(service, _)| service.clone()).collect();
-        let leaders = self.due().filter(|(it, image)| is_watched(it) && image.tag != it.image.tag);
-        let followers: Vec<_> = leaders.flat_map(|(it, _)| groups::peers(it, &all)).collect();
+        let mains = self.due().filter(|(it, image)| is_watched(it) && image.tag != it.image.tag);
+        let followers: Vec<_> = mains.flat_map(|(it, _)| groups::peers(it, &all)).collect();
         for (service, decision) in &mut self.services {
             let Decision::Update(image) = &*decision else { continue };
             let mut peers = watched.iter().filter(|(file, _)| *file == service.file).peekable();
@@ -249,11 +249,11 @@ fn blocker(view: &ClusterView<'_>, winner: &SealedRevision, now: WallSeconds) ->
     busy.map(|_| "another app is being updated".to_owned())
 }
 
-/// Returns true if the pod of `leader` was rolled back from an image that a policy had chosen.
-fn has_failed_update(state: &State, winner: &SealedRevision, leader: &ServiceName) -> bool {
+/// Returns true if the pod of `main` was rolled back from an image that a policy had chosen.
+fn has_failed_update(state: &State, winner: &SealedRevision, main: &ServiceName) -> bool {
     winner.deployments.iter().any(|(name, wanted)| {
         let running = last_good(state, &winner.app, name);
-        winner.leader(name) == leader
+        winner.main_of(name) == main
             && failure(state, winner, name).is_some()
             && wanted.container.is_auto_updated()
             && running.is_some_and(|running| running.container.image != wanted.container.image)

@@ -109,7 +109,7 @@ pub(super) fn monitored_services(
             matches_hold(view, a, hold.state).then_some(())?;
             continue;
         }
-        let is_updated = plan.rollouts.contains_key(revision.leader(service));
+        let is_updated = plan.rollouts.contains_key(revision.main_of(service));
         if a.outgoing {
             is_updated.then_some(())?;
             continue;

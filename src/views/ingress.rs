@@ -4,8 +4,6 @@ pub mod tunnels;
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-
 use muster_api::{Advice, MiddlewareView, MiddlewaresView};
 use muster_logic::ingress::middlewares::{Resolver, default_middleware, older_hosts, stored};
 use muster_logic::view::ClusterView;
@@ -43,14 +41,6 @@ fn settings(Middleware { filters, https_only, redirects }: Middleware) -> Vec<St
     ];
     let keys = keys.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| key.to_owned());
     keys.chain(filters.middlewares).collect()
-}
-
-/// Returns a route as the user has configured it, without the mark and the fallback for older hosts.
-pub(crate) fn configured(route: &Route) -> Value {
-    let mut route = route.clone();
-    route.filters.has_default = false;
-    let mut value = json!(route);
-    value.get_mut("guarded").map(Value::take).unwrap_or(value)
 }
 
 /// Returns why not every host serves a route as configured. `filters` are the resolved ones.

@@ -12,18 +12,18 @@ pub(super) fn inventory(
     id: &HostId,
     host: &HostView<'_>,
 ) -> NodeInventory {
-    let holder = |device: &HostDevice| {
+    let occupant = |device: &HostDevice| {
         let all = view.plans.values().flat_map(|plan| &plan.assignments);
         let mut on_host = all.filter(|a| a.host == *id);
-        let holder = on_host.find(|a| a.devices.iter().flatten().any(|held| *held == device.id));
-        holder.map(|assignment| assignment.replica.clone())
+        let occupant = on_host.find(|a| a.devices.iter().flatten().any(|held| *held == device.id));
+        occupant.map(|assignment| assignment.replica.clone())
     };
     let devices = host.facts.inventory.devices.iter().map(|device| NodeDevice {
         id: device.id.clone(),
         driver: device.driver.clone(),
         class: device.class.clone(),
         model: device.model.clone(),
-        held_by: holder(device),
+        held_by: occupant(device),
     });
     let resources = host.resources().into_iter();
     let resources = resources.map(|(kind, all)| {

@@ -73,11 +73,11 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
 
 /// Adds the companions that the planner cannot look up, because the revision is not stored yet.
 fn add_companions(revision: &SealedRevision, plan: &mut Plan) {
-    let leaders = plan.assignments.iter().filter(|leader| leader.revision == *revision.id());
-    let companions = leaders.flat_map(|leader| {
-        revision.companions(&leader.replica.service).iter().map(|service| {
-            let replica = ReplicaId { service: service.clone(), ..leader.replica.clone() };
-            Assignment { replica, ..leader.clone() }
+    let mains = plan.assignments.iter().filter(|main| main.revision == *revision.id());
+    let companions = mains.flat_map(|main| {
+        revision.companions(&main.replica.service).iter().map(|service| {
+            let replica = ReplicaId { service: service.clone(), ..main.replica.clone() };
+            Assignment { replica, ..main.clone() }
         })
     });
     let companions: Vec<Assignment> = companions.collect();

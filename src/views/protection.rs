@@ -15,7 +15,7 @@ use muster_logic::volumes::protection::change::SettingsChange;
 use muster_logic::volumes::protection::movable::{MovableSet, MoveObstacle, movable_set};
 use muster_logic::volumes::protection::{self, DataSet, Proposal, Survey, is_host_path};
 use muster_logic::volumes::standby::{groups, keepers};
-use muster_logic::volumes::uses::holder;
+use muster_logic::volumes::uses::host_of_data;
 use muster_model::{
     HostId, Intent, Protection, SealedRevision, StandbyRules, WallSeconds, is_path_name, is_within,
 };
@@ -268,7 +268,7 @@ fn split_data_findings(view: &ClusterView<'_>) -> Vec<Finding> {
         for (service, deployment) in revision.all_deployments() {
             let data = revision.local_data(deployment).into_iter();
             let mut places =
-                data.filter_map(|data| Some((holder(view, app, &data.name)?, data.name)));
+                data.filter_map(|data| Some((host_of_data(view, app, &data.name)?, data.name)));
             let Some((host, one)) = places.next() else { continue };
             let Some((elsewhere, other)) = places.find(|(at, _)| *at != host) else { continue };
             let (host, elsewhere) = (view.host_name(&host), view.host_name(&elsewhere));

@@ -254,10 +254,10 @@ fn check_runnable(
         }
     };
     let joins = revision.deployments.get(service).and_then(|deployment| deployment.joins.as_ref());
-    if let Some(leader) = joins {
+    if let Some(main) = joins {
         let message =
-            format!("`{service}` shares the network of `{leader}` and cannot run on its own");
-        return Err(ApiError::user(message).hint(format!("use `muster run {leader}` instead")));
+            format!("`{service}` shares the network of `{main}` and cannot run on its own");
+        return Err(ApiError::user(message).hint(format!("use `muster run {main}` instead")));
     }
     let open = runs_of(core.state(), app, &name).map_or(0, |runs| runs.open().count());
     if open >= OPEN_MAX {

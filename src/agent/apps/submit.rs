@@ -5,7 +5,6 @@ mod addresses;
 mod concurrency;
 mod fan_out;
 mod forward;
-mod handover;
 mod images;
 mod port_availability;
 pub(crate) mod ports;
@@ -15,6 +14,7 @@ mod replicate;
 mod resolve;
 mod restored;
 mod runs;
+mod serve;
 mod sites;
 pub(crate) mod sources;
 mod static_addresses;
@@ -97,11 +97,11 @@ impl Agent {
             request.expected = request.expected.or(current);
         }
         if CommandKind::of(&request.command) == CommandKind::Serve {
-            handover::check_permitted(principal)?;
+            serve::check_permitted(principal)?;
             let revision = request.revision.clone();
             cluster
                 .core
-                .query(move |core| handover::check_supported(&core.view(), &revision))
+                .query(move |core| serve::check_supported(&core.view(), &revision))
                 .await??;
         }
         // Other hosts fetch images from here that were just built or loaded.
@@ -187,7 +187,7 @@ impl Agent {
                     .extend(muster_projects::removal_advice(core.state(), &found.0.revision));
             } else {
                 preview.notes.extend(views::protection::advice(&core.view(), &found.0.revision));
-                preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
+                preview.notes.extend(serve::advice(&core.view(), &found.0.revision));
             }
             Ok(PlanPreview { refusals, ..preview })
         };

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use muster_compose::print::yaml_documents;
 use muster_docker::Offers;
-use muster_model::{Handover, HostDevice};
+use muster_model::{DeviceAccess, HostDevice};
 
 /// Folder of NVIDIA's driver, with a subfolder per GPU named by PCI address.
 const NVIDIA_FOLDER: &str = "proc/driver/nvidia/gpus";
@@ -41,7 +41,7 @@ pub(crate) fn find(root: &Path, offers: &Offers) -> Vec<HostDevice> {
             driver: vendor.trim_end_matches(".com").to_owned(),
             class: class.to_owned(),
             model: None,
-            by: Handover::Cdi(name.clone()),
+            by: DeviceAccess::Cdi(name.clone()),
             id: name.clone(),
         })
     });
@@ -72,8 +72,8 @@ fn nvidia_gpus(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<
         let in_cdi = [&id, &number].map(|name| format!("nvidia.com/gpu={name}")).into_iter();
         let in_cdi: Vec<String> = in_cdi.filter(|name| cdi.remove(name)).collect();
         let by = match in_cdi.first() {
-            _ if has_driver => Handover::Driver("nvidia".to_owned()),
-            Some(name) => Handover::Cdi(name.clone()),
+            _ if has_driver => DeviceAccess::Driver("nvidia".to_owned()),
+            Some(name) => DeviceAccess::Cdi(name.clone()),
             None => {
                 tracing::debug!(
                     gpu = id,
@@ -127,7 +127,7 @@ fn drm_gpus(root: &Path) -> Vec<HostDevice> {
             class: "gpu".to_owned(),
             model: product.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()),
             // Root can open them without additional groups.
-            by: Handover::Nodes { groups: groups.filter(|group| *group != 0).collect(), paths },
+            by: DeviceAccess::Nodes { groups: groups.filter(|group| *group != 0).collect(), paths },
         });
     }
     found

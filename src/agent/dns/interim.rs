@@ -29,7 +29,8 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(120);
 #[serde(rename_all = "snake_case")]
 enum Command {
     /// Return the UDP and the TCP socket, and exit when this connection closes.
-    HandOver,
+    #[serde(rename = "hand_over")]
+    PassSockets,
 }
 
 /// Startup state for the interim resolver. Sender and receiver are the same binary, so the format is not versioned.
@@ -56,7 +57,7 @@ impl InterimResolver {
     /// Returns `None` if none is running.
     pub(crate) fn connect(data_dir: &Path) -> Option<Self> {
         let control = Self::announce(data_dir)?;
-        let ((), files) = detached::request(&control, &Command::HandOver, &[]).ok()?;
+        let ((), files) = detached::request(&control, &Command::PassSockets, &[]).ok()?;
         let [udp, tcp] = <[OwnedFd; 2]>::try_from(files).ok()?;
         Some(Self { _control: control, sockets: Sockets { udp: udp.into(), tcp: tcp.into() } })
     }
@@ -104,7 +105,7 @@ fn await_successor(listener: &UnixListener, watch: &OwnedFd, sockets: &Sockets) 
     let deadline = Instant::now() + ORPHAN_TIMEOUT;
     while let [true, _] = detached::readable([listener.as_fd(), watch.as_fd()], Some(deadline))? {
         let (mut agent, _) = listener.accept()?;
-        if let Ok((Command::HandOver, _)) = receive(&agent) {
+        if let Ok((Command::PassSockets, _)) = receive(&agent) {
             send(&agent, &(), &[sockets.udp.as_fd(), sockets.tcp.as_fd()])?;
             return agent.read_to_end(&mut Vec::new()).map(drop);
         }

@@ -106,10 +106,10 @@ fn address(view: &ClusterView<'_>, replica: &ReplicaId, ready: bool) -> Result<I
     let revision = view.state.winner(app);
     let deployment = revision.and_then(|revision| revision.deployment(service));
     // `network_mode: service:x`.
-    let leader = deployment.and_then(|deployment| deployment.joins.as_ref());
-    let leader = leader.map(|leader| ReplicaId { service: leader.clone(), ..replica.clone() });
-    let (status, service) = match &leader {
-        Some(leader) => (local_status(leader).unwrap_or(status), &leader.service),
+    let main = deployment.and_then(|deployment| deployment.joins.as_ref());
+    let main = main.map(|main| ReplicaId { service: main.clone(), ..replica.clone() });
+    let (status, service) = match &main {
+        Some(main) => (local_status(main).unwrap_or(status), &main.service),
         None => (status, service),
     };
     if let Some(address) = status.addresses.values().next() {

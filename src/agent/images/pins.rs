@@ -53,8 +53,8 @@ async fn claim_tag(
     tag: &str,
 ) -> Result<bool, Failure> {
     let Some(image) = engine.image(image).await? else { return Ok(false) };
-    if let Some(holder) = engine.image(tag).await? {
-        return Ok(holder.id == image.id);
+    if let Some(tagged) = engine.image(tag).await? {
+        return Ok(tagged.id == image.id);
     }
     managed.record(&normal_reference(tag)).await;
     engine.tag(&image.id, tag).await?;

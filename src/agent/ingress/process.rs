@@ -105,7 +105,7 @@ impl Process {
         Ok(problems)
     }
 
-    /// Connects to the running process. One of another version of muster hands over its sockets to a new process.
+    /// Connects to the running process. One of another version of muster passes its sockets to a new process.
     fn connect(&mut self) -> io::Result<()> {
         let path = self.folder.join(CONTROL_SOCKET);
         if let Ok(control) = Control::open(&path) {
@@ -238,7 +238,7 @@ pub(super) fn control_socket(folder: &Path) -> PathBuf {
 fn sockets() -> Result<Vec<OwnedFd>, String> {
     let open = |port: u16| {
         socket(port).map_err(|error| match muster_network::ports_taken(&[web_port(port)]).pop() {
-            Some((_, holder)) => format!("port {port} is in use by {holder}"),
+            Some((_, occupant)) => format!("port {port} is in use by {occupant}"),
             None => format!("port {port} cannot be opened: {error}"),
         })
     };

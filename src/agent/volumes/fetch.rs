@@ -51,10 +51,8 @@ impl Agent {
             check_destination(core, &app, |_, deployment| {
                 deployment.volumes().contains(key.as_str())
             })?;
-            for member in set.iter().flat_map(|set| &set.members) {
-                check_destination(core, &member.app, |service, _| {
-                    member.services.contains(service)
-                })?;
+            for share in set.iter().flat_map(|set| &set.members) {
+                check_destination(core, &share.app, |service, _| share.services.contains(service))?;
             }
             let managed = core
                 .state()

@@ -213,14 +213,14 @@ pub(super) async fn adapt(daemon: &Daemon, subnets: &Subnets) -> Result<(), Engi
 /// moment.
 async fn replace(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let name = request.name.clone();
-    let members = members(daemon, &name).await?;
+    let attachments = attachments(daemon, &name).await?;
     tracing::info!(
         network = name,
-        containers = members.len(),
+        containers = attachments.len(),
         "replacing a network; its containers are disconnected for a moment"
     );
     let replaced = async {
-        for (id, _) in &members {
+        for (id, _) in &attachments {
             disconnect(daemon, id, &name).await?;
         }
         remove(daemon, &name).await?;
@@ -228,7 +228,7 @@ async fn replace(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), E
     };
     let mut result = replaced.await;
     // If that failed, the old network may still exist.
-    for (id, endpoint) in members {
+    for (id, endpoint) in attachments {
         let connected = containers::connect(daemon, &id, &name, Some(endpoint)).await;
         result = result.and(connected);
     }
@@ -238,14 +238,14 @@ async fn replace(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), E
 /// Returns the containers on a network, running or not, with their endpoint settings. They are sorted by address:
 /// Docker assigns the lowest free address, so most of them keep theirs. A static address would prevent a container from
 /// starting once another one uses it.
-async fn members(
+async fn attachments(
     daemon: &Daemon,
     network: &str,
 ) -> Result<Vec<(String, EndpointSettings)>, EngineError> {
     let filters = HashMap::from([("network".to_owned(), vec![network.to_owned()])]);
     let action = format!("list containers on network `{network}`");
     let listed = daemon.list_containers(&action, filters).await?;
-    let mut members = Vec::new();
+    let mut attachments = Vec::new();
     for id in listed.into_iter().filter_map(|container| container.id) {
         let found = containers::inspect(daemon, &id).await?;
         let networks = found.and_then(|found| found.network_settings?.networks);
@@ -259,10 +259,10 @@ async fn members(
             gw_priority: endpoint.gw_priority,
             ..EndpointSettings::default()
         };
-        members.push((address, id, settings));
+        attachments.push((address, id, settings));
     }
-    members.sort_by_key(|(address, ..)| *address);
-    Ok(members.into_iter().map(|(_, id, settings)| (id, settings)).collect())
+    attachments.sort_by_key(|(address, ..)| *address);
+    Ok(attachments.into_iter().map(|(_, id, settings)| (id, settings)).collect())
 }
 
 async fn disconnect(daemon: &Daemon, id: &str, network: &str) -> Result<(), EngineError> {

@@ -9,7 +9,7 @@ use super::containers::convert::create_body;
 use super::session::ApiVersion;
 use crate::CreateContainer;
 use muster_model::{
-    ContainerSpec, DeviceRequest, Generation, Handover, HostDevice, MountSource, ReplicaId,
+    ContainerSpec, DeviceAccess, DeviceRequest, Generation, HostDevice, MountSource, ReplicaId,
 };
 
 /// API version of a recent daemon.
@@ -62,7 +62,7 @@ pub fn body_of(spec: ContainerSpec) -> Value {
         driver: "nvidia".to_owned(),
         class: "gpu".to_owned(),
         model: None,
-        by: Handover::Driver("nvidia".to_owned()),
+        by: DeviceAccess::Driver("nvidia".to_owned()),
     };
     let requests = spec.device_requests.iter();
     let devices = requests.map(|request| (request.clone(), vec![gpu.clone()])).collect();

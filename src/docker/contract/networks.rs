@@ -57,16 +57,16 @@ async fn joins_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
 async fn shares_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("shared", 4)?;
     engine.ensure_network(&network).await?;
-    let mut leader = base.container("leader", &EXIT_ON_SIGTERM);
-    leader.networks = vec![network.spec.name.clone()];
+    let mut main = base.container("leader", &EXIT_ON_SIGTERM);
+    main.networks = vec![network.spec.name.clone()];
     let mut companion = base.container("companion", &EXIT_ON_SIGTERM);
-    companion.joins = Some(leader.name.clone());
+    companion.joins = Some(main.name.clone());
     // Docker rejects network options for a container without its own network.
     companion.spec.hostname = Some("own".to_owned());
     companion.spec.expose = vec!["80/tcp".to_owned()];
     companion.spec.extra_hosts = vec!["db:192.0.2.1".to_owned()];
     companion.resolver = Some(Ipv4Addr::new(192, 0, 2, 2));
-    let led = engine.run(&leader).await?;
+    let led = engine.run(&main).await?;
     wait_running(engine, &led).await?;
     let own = engine.run(&companion).await?;
     let running = wait_running(engine, &own).await?;

@@ -2,7 +2,7 @@
 //! files that the Dockerfile cannot read. Builds nothing, and tolerates missing files: the build reports those.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;

@@ -28,17 +28,17 @@ pub(crate) fn networks(unit: &Unit) -> Vec<String> {
 /// Adds a policy for each workload, and one for each that has no network at all.
 pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
     for own in units.pods() {
-        let Some(leader) = own.first() else { continue };
-        let match_labels = crate::draft::selector(&draft.instance(), &leader.name);
+        let Some(main) = own.first() else { continue };
+        let match_labels = crate::draft::selector(&draft.instance(), &main.name);
         let pod_selector = LabelSelector { match_labels };
-        if leader.service.network_mode.as_deref() == Some("none") {
+        if main.service.network_mode.as_deref() == Some("none") {
             let policy_types = ["Ingress", "Egress"].map(str::to_owned).into();
             let spec = PolicySpec { pod_selector, policy_types, ..PolicySpec::default() };
-            draft.add(leader, &leader.name, Body::NetworkPolicy { spec });
+            draft.add(main, &main.name, Body::NetworkPolicy { spec });
             draft.comment("It has no network (network_mode: none).");
-        } else if draft.options.network_policies && leader.service.network_mode.is_none() {
-            let spec = policy(draft, leader, pod_selector);
-            draft.add(leader, &leader.name, Body::NetworkPolicy { spec });
+        } else if draft.options.network_policies && main.service.network_mode.is_none() {
+            let spec = policy(draft, main, pod_selector);
+            draft.add(main, &main.name, Body::NetworkPolicy { spec });
         }
     }
 }

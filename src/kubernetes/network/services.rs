@@ -46,10 +46,10 @@ pub(crate) fn ready_name(
     unit: &Unit,
     waiting: impl Iterator<Item = String>,
 ) -> String {
-    let leader = units.leader(&unit.key).to_owned();
-    let leader = units.get(&leader).cloned().unwrap_or_else(|| unit.clone());
-    let name = draft.names.unique_for("pod", &format!("{}-ready", leader.name), "/service");
-    let awaited = draft.awaited.entry(leader.key).or_insert_with(|| (name.clone(), Vec::new()));
+    let main = units.main_of(&unit.key).to_owned();
+    let main = units.get(&main).cloned().unwrap_or_else(|| unit.clone());
+    let name = draft.names.unique_for("pod", &format!("{}-ready", main.name), "/service");
+    let awaited = draft.awaited.entry(main.key).or_insert_with(|| (name.clone(), Vec::new()));
     awaited.1.extend(waiting);
     name
 }
@@ -160,8 +160,8 @@ pub(crate) fn backend_name(draft: &mut Draft<'_>, unit: &Unit) -> String {
 }
 
 /// Adds the Services of a pod.
-pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, members: &[&Unit]) {
-    let Some(unit) = members.first().filter(|unit| !matches!(unit.task, Task::Job(_))) else {
+pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, pod_services: &[&Unit]) {
+    let Some(unit) = pod_services.first().filter(|unit| !matches!(unit.task, Task::Job(_))) else {
         return;
     };
     let selector = draft::selector(&draft.instance(), &unit.name);
@@ -171,11 +171,10 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, members: &[&Unit]) {
     // As in Docker Swarm.
     let is_ready_only = endpoint_mode(unit) == Some("dnsrr") && !needs_own_name(draft, unit);
     // A service that joins the network of another has no name in Docker.
-    for member in members
-        .iter()
-        .filter(|member| member.key == unit.key || member.service.network_mode.is_none())
-    {
-        for name in service_names(draft, units, member) {
+    for pod_service in pod_services.iter().filter(|pod_service| {
+        pod_service.key == unit.key || pod_service.service.network_mode.is_none()
+    }) {
+        for name in service_names(draft, units, pod_service) {
             let mut ports = balanced.ports.clone();
             let spec = match record_addressing(draft, &name, wanted, &mut ports) {
                 Addressing::ClusterIp => ServiceSpec { ports, ..balanced.clone() },

@@ -183,7 +183,7 @@ impl Folder {
         }
         let labels = &object.metadata.labels;
         generator["options"] = match secret {
-            // It may be handed over to something that knows nothing of the hash.
+            // It may be passed to something that knows nothing of the hash.
             true => json!({"disableNameSuffixHash": true, "labels": labels}),
             false => json!({"immutable": true, "labels": labels}),
         };

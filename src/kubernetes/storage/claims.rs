@@ -106,24 +106,24 @@ fn new_claim(draft: &mut Draft<'_>, key: &str, data: &Data, pods: &[&Unit]) -> C
         (DataKind::Folder | DataKind::File, _) => from_path,
     };
     let mut claim = Claim { name: draft.names.unique("Claim", &name), ..Claim::default() };
-    let owner = pods.iter().find(|leader| needs_own_claims(draft, key, leader));
-    if let Some(leader) = owner.filter(|_| data.kind == DataKind::Volume && !data.is_preexisting) {
-        let first_ordinal = u32::from(draft.numbered.contains(&leader.key));
-        let position = leader
+    let owner = pods.iter().find(|main| needs_own_claims(draft, key, main));
+    if let Some(main) = owner.filter(|_| data.kind == DataKind::Volume && !data.is_preexisting) {
+        let first_ordinal = u32::from(draft.numbered.contains(&main.key));
+        let position = main
             .service
             .volumes
             .iter()
             .take_while(|mount| mount.source.as_deref() != Some(key))
             .count();
         claim.template =
-            Some(ClaimTemplate { stateful_set: leader.name.clone(), first_ordinal, position });
+            Some(ClaimTemplate { stateful_set: main.name.clone(), first_ordinal, position });
         let mut options = data.mounts.iter().map(|(_, mount)| mount.volume.as_ref());
         let mounts_root =
             options.any(|options| options.is_none_or(|options| options.subpath.is_none()));
         claim.sub_path = mounts_root.then(|| TEMPLATE_SUB_PATH.to_owned());
         return claim;
     }
-    if data.is_preexisting || pods.iter().any(|leader| spans_nodes(leader)) {
+    if data.is_preexisting || pods.iter().any(|main| spans_nodes(main)) {
         claim.access_mode = AccessMode::ReadWriteMany;
     }
     claim.sub_path = (data.kind == DataKind::File).then(|| FILE_SUB_PATH.to_owned());
@@ -131,22 +131,21 @@ fn new_claim(draft: &mut Draft<'_>, key: &str, data: &Data, pods: &[&Unit]) -> C
 }
 
 /// Returns true if the replicas of a pod must not share a volume.
-fn needs_own_claims(draft: &Draft<'_>, key: &str, leader: &Unit) -> bool {
-    let service = &leader.service;
-    leader.task == Task::LongRunning
+fn needs_own_claims(draft: &Draft<'_>, key: &str, main: &Unit) -> bool {
+    let service = &main.service;
+    main.task == Task::LongRunning
         && !is_global(service)
         && (replicas::is_per_replica(draft, key)
             || (is_database(service) && has_multiple_pods(service)))
 }
 
 /// Returns true if the replicas of a pod cannot all run on one node.
-fn spans_nodes(leader: &Unit) -> bool {
+fn spans_nodes(main: &Unit) -> bool {
     let per_node =
-        leader.service.deploy.as_ref().and_then(|deploy| deploy.placement.max_replicas_per_node);
-    let has_host_port =
-        leader.service.ports.iter().any(|port| port.mode.as_deref() == Some("host"));
-    is_global(&leader.service)
-        || (has_multiple_pods(&leader.service) && (per_node == Some(1) || has_host_port))
+        main.service.deploy.as_ref().and_then(|deploy| deploy.placement.max_replicas_per_node);
+    let has_host_port = main.service.ports.iter().any(|port| port.mode.as_deref() == Some("host"));
+    is_global(&main.service)
+        || (has_multiple_pods(&main.service) && (per_node == Some(1) || has_host_port))
 }
 
 /// Explicit settings override recorded ones, and defaults do not.
@@ -189,12 +188,12 @@ fn report_sharing(draft: &mut Draft<'_>, source: &str, data: &Data, pods: &[&Uni
             format!("several pods mount it ({users}), so its storage must support `ReadWriteMany`");
         notes.push((reason, "choose it with `--storage-class`"));
     }
-    for leader in pods.iter().filter(|leader| has_multiple_pods(&leader.service)) {
-        let has_template = data.claim.is_template_of(&leader.name);
+    for main in pods.iter().filter(|main| has_multiple_pods(&main.service)) {
+        let has_template = data.claim.is_template_of(&main.name);
         if has_template && !replicas::is_per_replica(draft, source) {
-            notes.push((format!("each replica of `{}` has its own claim", leader.key), ""));
-        } else if !has_template && data.is_writable() && needs_own_claims(draft, source, leader) {
-            let reason = format!("all replicas of `{}` write to the claim `{name}`", leader.key);
+            notes.push((format!("each replica of `{}` has its own claim", main.key), ""));
+        } else if !has_template && data.is_writable() && needs_own_claims(draft, source, main) {
+            let reason = format!("all replicas of `{}` write to the claim `{name}`", main.key);
             notes.push((reason, "give it a new volume with `{{.Task.Slot}}` in its name"));
         }
     }

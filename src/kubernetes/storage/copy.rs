@@ -28,12 +28,12 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
             continue;
         }
         let pods: Vec<_> = data.pods.iter().filter_map(|key| units.get(key)).collect();
-        let owner = pods.iter().find(|leader| data.claim.is_template_of(&leader.name));
+        let owner = pods.iter().find(|main| data.claim.is_template_of(&main.name));
         let sources = match (data.kind, declared.zip(owner.or(pods.first()))) {
             (DataKind::Folder, _) => vec![DataSource::Folder(source.into())],
             (DataKind::File, _) => vec![DataSource::File(source.into())],
             (DataKind::Volume, Some((declared, unit))) => {
-                let n_claims = owner.map_or(1, |leader| replicas(&leader.service).max(1));
+                let n_claims = owner.map_or(1, |main| replicas(&main.service).max(1));
                 volume_names(draft, unit, &declared.name, n_claims)
                     .into_iter()
                     .map(DataSource::Volume)
@@ -72,7 +72,7 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units) {
                 is_external,
             });
         }
-        workloads.extend(pods.iter().filter(|_| !is_external).map(|leader| leader.name.as_str()));
+        workloads.extend(pods.iter().filter(|_| !is_external).map(|main| main.name.as_str()));
     }
     let own: Vec<&DataCopy> = copies.iter().filter(|copy| !copy.is_external).collect();
     if !own.is_empty() {

@@ -35,25 +35,25 @@ pub(crate) fn finish(pod: &mut Pod, spec: &mut PodSpec) {
 pub(crate) fn convert(
     draft: &mut Draft<'_>,
     units: &Units,
-    members: &[&Unit],
+    pod_services: &[&Unit],
     pod: &mut Pod,
 ) -> Vec<Container> {
     let mut builder = InitBuilder {
         units,
-        members,
+        pod_services,
         created: BTreeMap::new(),
         visited: BTreeSet::new(),
         owner: String::new(),
         containers: Vec::new(),
     };
-    for unit in members {
+    for unit in pod_services {
         builder.owner.clone_from(&unit.key);
         builder.visited.clear();
         builder.add_dependencies(draft, unit, pod);
     }
-    for unit in members {
+    for unit in pod_services {
         let first = builder.containers.len();
-        builder.containers.extend(waits::convert(draft, units, members, unit));
+        builder.containers.extend(waits::convert(draft, units, pod_services, unit));
         steps(draft, unit, pod, &mut builder.containers);
         for container in &builder.containers[first..] {
             pod.container_owners.entry(container.name.clone()).or_default().push(unit.key.clone());
@@ -64,7 +64,7 @@ pub(crate) fn convert(
 
 struct InitBuilder<'a> {
     units: &'a Units,
-    members: &'a [&'a Unit],
+    pod_services: &'a [&'a Unit],
     /// Names of the containers that wait for a unit, or run it, by its key.
     created: BTreeMap<String, Vec<String>>,
     /// Units that were visited for the current one.
@@ -134,7 +134,7 @@ impl InitBuilder<'_> {
             return;
         }
         let first = self.containers.len();
-        self.containers.extend(waits::convert(draft, self.units, self.members, other));
+        self.containers.extend(waits::convert(draft, self.units, self.pod_services, other));
         steps(draft, other, pod, &mut self.containers);
         let mut container = container::convert(draft, other, pod);
         container.ports.clear();

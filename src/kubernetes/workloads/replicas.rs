@@ -22,13 +22,13 @@ const FIELDS: [(&str, &str); 4] = [
 
 /// Returns true if a pod has a unit whose texts or volumes depend on the number of the replica.
 pub(crate) fn need_ordinals(draft: &Draft<'_>, units: &[&Unit]) -> bool {
-    let Some(leader) = units.first() else { return false };
+    let Some(main) = units.first() else { return false };
     let is_numbered = |unit: &&Unit| {
         let mut texts = unit.service.environment.values().flatten().chain(&unit.service.hostname);
         texts.any(|text| uses_ordinal(text))
             || named_volumes(&unit.service).any(|key| is_per_replica(draft, key))
     };
-    leader.task == Task::LongRunning && !is_global(&leader.service) && units.iter().any(is_numbered)
+    main.task == Task::LongRunning && !is_global(&main.service) && units.iter().any(is_numbered)
 }
 
 fn named_volumes(service: &Service) -> impl Iterator<Item = &String> {

@@ -207,7 +207,7 @@ pub(crate) fn pod(
         context.run_as_group.or(context.run_as_user).filter(|id| *id > 0)
     });
     let data: Vec<_> =
-        units.iter().take(1).flat_map(|leader| draft.storage.of_pod(&leader.key)).collect();
+        units.iter().take(1).flat_map(|main| draft.storage.of_pod(&main.key)).collect();
     let mounts_claim = !data.is_empty();
     // `fsGroup` changes the mode of every file, so it is only for pods whose init container cannot set the owner.
     let needs_group = !owned.is_empty()

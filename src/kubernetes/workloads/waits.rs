@@ -34,14 +34,14 @@ wait_for() { # NAME [TIMEOUT]
 waited=0
 "#;
 
-/// The container that waits before a unit starts, in a pod with these members.
+/// The container that waits before a unit starts, in a pod with these services.
 pub(super) fn convert(
     draft: &mut Draft<'_>,
     units: &Units,
-    members: &[&Unit],
+    pod_services: &[&Unit],
     unit: &Unit,
 ) -> Option<Container> {
-    let leader = members.first()?;
+    let main = pod_services.first()?;
     let (mut waits, mut images) = (Vec::new(), vec![unit]);
     for (key, wanted) in &unit.service.depends_on {
         let Some(other) = units
@@ -52,7 +52,7 @@ pub(super) fn convert(
         };
         let path = format!("depends_on.{key}.condition");
         let needs_health = wanted.condition == DependsOnCondition::Healthy;
-        if members.iter().any(|member| member.key == *key) {
+        if pod_services.iter().any(|pod_service| pod_service.key == *key) {
             if needs_health {
                 draft.ignored(
                     unit,
@@ -82,7 +82,7 @@ pub(super) fn convert(
                     .saturating_add(OPTIONAL_GRACE_SECONDS),
             ),
             (true, true) => None,
-            (true, false) if leader.task == Task::LongRunning => Some(START_TIMEOUT_SECONDS),
+            (true, false) if main.task == Task::LongRunning => Some(START_TIMEOUT_SECONDS),
             (true, false) => Some(JOB_START_TIMEOUT_SECONDS),
         };
         if needs_health && !has_probe {
@@ -100,15 +100,15 @@ pub(super) fn convert(
             let reason = format!("the pod waits until `{key}` {state}, for at most {seconds} s");
             draft.approximated(unit, &path, reason, "");
         }
-        let waiting = members.iter().map(|member| member.key.clone());
+        let waiting = pod_services.iter().map(|pod_service| pod_service.key.clone());
         waits.push((timeout, services::ready_name(draft, units, other, waiting)));
         images.extend(wanted.required.then_some(other));
     }
-    if members.iter().any(|member| member.key == unit.key)
+    if pod_services.iter().any(|pod_service| pod_service.key == unit.key)
         && services::needs_own_name(draft, unit)
-        && !services::is_own_hostname(draft, leader)
+        && !services::is_own_hostname(draft, main)
     {
-        waits.push((Some(START_TIMEOUT_SECONDS), leader.name.clone()));
+        waits.push((Some(START_TIMEOUT_SECONDS), main.name.clone()));
     }
     if waits.is_empty() {
         return None;

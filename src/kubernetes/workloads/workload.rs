@@ -23,39 +23,38 @@ use muster_translate::extensions::workload::KEY;
 const GANG: &str = "x-gang";
 
 /// Decides whether a pod that keeps running belongs to a StatefulSet, and records that.
-pub(crate) fn choose_kind(draft: &mut Draft<'_>, leader: &Unit) {
-    if leader.task != Task::LongRunning || is_global(&leader.service) {
+pub(crate) fn choose_kind(draft: &mut Draft<'_>, main: &Unit) {
+    if main.task != Task::LongRunning || is_global(&main.service) {
         return;
     }
     let has_own_volume = || {
-        draft.storage.of_pod(&leader.key).any(|data| {
+        draft.storage.of_pod(&main.key).any(|data| {
             data.kind == DataKind::Volume && data.pods.len() == 1 && !data.is_preexisting
         })
     };
-    let kind = if draft.numbered.contains(&leader.key)
-        || !claims::templates(draft, &leader.name).is_empty()
+    let kind = if draft.numbered.contains(&main.key)
+        || !claims::templates(draft, &main.name).is_empty()
     {
         WorkloadKind::StatefulSet
-    } else if let Some(kind) = draft.choices.workloads.get(&leader.name) {
+    } else if let Some(kind) = draft.choices.workloads.get(&main.name) {
         *kind
-    } else if is_database(&leader.service) && leader.service.hostname.is_none() && has_own_volume()
-    {
+    } else if is_database(&main.service) && main.service.hostname.is_none() && has_own_volume() {
         // A StatefulSet would override the host name, which some databases store.
         WorkloadKind::StatefulSet
     } else {
         WorkloadKind::Deployment
     };
-    draft.choices.workloads.insert(leader.name.clone(), kind);
-    draft.stateful.extend((kind == WorkloadKind::StatefulSet).then(|| leader.key.clone()));
+    draft.choices.workloads.insert(main.name.clone(), kind);
+    draft.stateful.extend((kind == WorkloadKind::StatefulSet).then(|| main.key.clone()));
 }
 
 /// Adds the workload of a pod, and the objects that depend on it.
 pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
-    let Some(leader) = own.first().copied() else { return };
-    let is_stateful = draft.stateful.contains(&leader.key);
-    let templates = if is_stateful { claims::templates(draft, &leader.name) } else { Vec::new() };
+    let Some(main) = own.first().copied() else { return };
+    let is_stateful = draft.stateful.contains(&main.key);
+    let templates = if is_stateful { claims::templates(draft, &main.name) } else { Vec::new() };
     let mut pod = Pod::new(templates.into_iter().map(|claim| claim.metadata.name).collect());
-    let selector = draft::selector(&draft.instance(), &leader.name);
+    let selector = draft::selector(&draft.instance(), &main.name);
     let mut spec = PodSpec {
         image_pull_secrets: draft
             .choices
@@ -75,10 +74,10 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     }
     init_containers::finish(&mut pod, &mut spec);
     settings::set(draft, own, &mut spec, &mut pod);
-    placement::set(draft, leader, &selector, &mut spec);
-    let is_only_writer = pod.writes_claim && !leader.is_replicated();
-    placement::follow_claims(draft, leader, is_only_writer, (&mut spec, &mut pod));
-    pod.metadata.labels.extend(draft::labels(&draft.instance(), &leader.name));
+    placement::set(draft, main, &selector, &mut spec);
+    let is_only_writer = pod.writes_claim && !main.is_replicated();
+    placement::follow_claims(draft, main, is_only_writer, (&mut spec, &mut pod));
+    pod.metadata.labels.extend(draft::labels(&draft.instance(), &main.name));
     for unit in own {
         container::labels(unit, &mut pod);
     }
@@ -86,21 +85,21 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     let (owned, parts) =
         (std::mem::take(&mut pod.owned), std::mem::take(&mut pod.container_owners));
     spec.volumes = pod.finish(draft);
-    omit_secrets::strip(draft, leader, &mut spec);
+    omit_secrets::strip(draft, main, &mut spec);
     spec.security_context = Some(security::pod(draft, own, &spec, &owned));
-    draft.levels.insert(leader.name.clone(), security::level(&spec));
+    draft.levels.insert(main.name.clone(), security::level(&spec));
     metadata.namespace = None;
     let template = PodTemplate { metadata, spec };
-    let kind = Kind::select(leader, is_stateful);
+    let kind = Kind::select(main, is_stateful);
     let bodies = match kind {
-        Kind::CronJob => cron_job::convert(draft, leader, &job(&leader.service, template)),
+        Kind::CronJob => cron_job::convert(draft, main, &job(&main.service, template)),
         _ => {
-            let body = body(draft, leader, (kind, is_only_writer), (selector.clone(), template));
-            vec![(leader.name.clone(), body)]
+            let body = body(draft, main, (kind, is_only_writer), (selector.clone(), template));
+            vec![(main.name.clone(), body)]
         }
     };
     for (name, body) in bodies {
-        draft.add(leader, &name, body);
+        draft.add(main, &name, body);
         finish(draft, units, own);
         if let Some(entry) = draft.entries.last_mut() {
             entry.container_owners.clone_from(&parts);
@@ -109,32 +108,32 @@ pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     for unit in own {
         report_restart(draft, unit, kind);
     }
-    report_deploy(draft, leader);
-    if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
+    report_deploy(draft, main);
+    if main.service.other.get(GANG).is_some_and(|gang| gang != false) {
         let reason =
             "pods start independently, and get no rank, world size or address of the first";
         let remedy = "use an Indexed Job or a JobSet, and set these variables";
-        draft.ignored(leader, GANG, reason, remedy);
+        draft.ignored(main, GANG, reason, remedy);
     }
     if matches!(kind, Kind::Deployment | Kind::StatefulSet) {
-        add_disruption_budget(draft, leader, selector);
-        autoscale::add(draft, leader);
+        add_disruption_budget(draft, main, selector);
+        autoscale::add(draft, main);
     }
-    if leader.task == Task::LongRunning {
-        vertical::add(draft, leader);
+    if main.task == Task::LongRunning {
+        vertical::add(draft, main);
     }
 }
 
 /// Completes the last workload with annotations and owners.
 fn finish(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
-    let (Some(leader), Some(entry)) = (own.first(), draft.entries.last_mut()) else { return };
-    if let Some(deploy) = &leader.service.deploy {
+    let (Some(main), Some(entry)) = (own.first(), draft.entries.last_mut()) else { return };
+    if let Some(deploy) = &main.service.deploy {
         let valid = deploy.labels.iter().filter(|(key, _)| crate::names::is_label_key(key));
         let pairs = valid.map(|(key, value)| (key.clone(), value.clone()));
         entry.object.metadata.annotations.extend(pairs);
     }
-    if units.also_has_workload(&leader.key) {
-        let waiting = units.completion_dependents(&leader.key);
+    if units.also_has_workload(&main.key) {
+        let waiting = units.completion_dependents(&main.key);
         entry.replaced_by = waiting.iter().map(|unit| unit.key.clone()).collect();
     }
     own.iter().for_each(|unit| draft.add_owner(unit));

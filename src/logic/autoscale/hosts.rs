@@ -46,7 +46,7 @@ pub struct Outcome {
 }
 
 /// Returns the host that makes the decisions: the previous one while it is able to, or else the first able one in
-/// rendezvous order. When no operation is in progress, a host added by the provider hands over to a permanent one,
+/// rendezvous order. When no operation is in progress, a host added by the provider yields to a permanent one,
 /// because otherwise it could never be removed.
 pub fn decider<'a>(
     view: &ClusterView<'a>,

@@ -29,7 +29,7 @@ const ITERATIONS_MAX: usize = 4;
 
 /// A coordinator that takes over from a live one waits until it has received no plan from it for this long. The
 /// previous one may not know about the change yet, and its last plan may still be on its way.
-const HANDOVER_DELAY: Duration = Duration::from_millis(500);
+const SUCCESSION_DELAY: Duration = Duration::from_millis(500);
 /// Upper bound for the number of plans that a coordinator may have made before it noticed that its disk rejects them.
 const UNWRITTEN_MAX: u64 = 1000;
 /// Interval between checks for apps whose history can be deleted.
@@ -150,7 +150,7 @@ impl Core {
                 self.expire_history(now, &app, out);
                 continue;
             }
-            if let Some(until) = self.handover_deadline(&app, now.moment) {
+            if let Some(until) = self.succession_deadline(&app, now.moment) {
                 self.replan_at(until);
                 continue;
             }
@@ -206,12 +206,12 @@ impl Core {
     }
 
     /// Returns until when this host waits for the last plan of the previous coordinator.
-    fn handover_deadline(&self, app: &AppName, now: Moment) -> Option<Moment> {
+    fn succession_deadline(&self, app: &AppName, now: Moment) -> Option<Moment> {
         let before = &self.state.plan(app)?.coordinator;
         if *before == self.me || self.membership.liveness(before) == Liveness::Dead {
             return None;
         }
-        let until = *self.plans_heard.get(app)? + HANDOVER_DELAY;
+        let until = *self.plans_heard.get(app)? + SUCCESSION_DELAY;
         (now < until).then_some(until)
     }
 

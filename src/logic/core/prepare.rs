@@ -40,7 +40,7 @@ pub(super) fn desired<'a>(view: &ClusterView<'a>) -> Vec<Desired<'a>> {
                 Some((revision.networks.get(network)?.name.clone(), network.clone()))
             });
             let service = &assignment.replica.service;
-            let companions = revision.companions(revision.leader(service));
+            let companions = revision.companions(revision.main_of(service));
             let devices = revision.own_devices(service, companions, &assignment.devices);
             let networks = names.collect();
             let size = plan.size(service);
@@ -84,12 +84,12 @@ fn served_ports(plan: &Plan, revision: &SealedRevision, assignment: &Assignment)
     rollout.map(|rollout| rollout.from.ports.clone()).unwrap_or_default()
 }
 
-/// Returns the images to fetch before a replica is replaced. A leader fetches those of its pod.
+/// Returns the images to fetch before a replica is replaced. A main service fetches those of its pod.
 fn next_images<'a>(view: &ClusterView<'a>, assignment: &Assignment) -> Option<NextImages<'a>> {
     let ReplicaId { app, service, .. } = &assignment.replica;
     let next = view.state.revision(app, assignment.pulls.as_ref()?)?;
     let containers = pod_containers(next, service).collect();
-    (next.leader(service) == service).then(|| NextImages { revision: next.id(), containers })
+    (next.main_of(service) == service).then(|| NextImages { revision: next.id(), containers })
 }
 
 /// Returns the current request to the container of a replica.

@@ -8,7 +8,7 @@ use crate::host::operation::{Failure, Observation};
 use crate::host::{Desired, HostMachine};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
-use crate::volumes::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
+use crate::volumes::shares::{SingleWriter, host_path, other_writer, time_until_fenced, writer_of};
 use crate::volumes::standby::written_groups;
 use muster_model::{
     AppName, ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy,
@@ -72,7 +72,7 @@ pub(super) fn hold_writers(
         fenced.extend(writer.is_movable.then(|| replica.clone()));
         let runs = states(machine.seen(), item)
             .any(|state| matches!(state, ContainerState::Running | ContainerState::Paused));
-        if !runs && holder(view, replica, view.me).is_some() {
+        if !runs && other_writer(view, replica, view.me).is_some() {
             item.keep_stopped(None);
             item.kept_out = Some("waiting for its container on another host to stop");
         }

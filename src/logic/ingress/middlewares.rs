@@ -153,7 +153,7 @@ impl<'a> Resolver<'a> {
                 Some(Some(name)) => self.chain(name)?,
                 Some(None) | None => Vec::new(),
             };
-        // The members of a chain share their trusted proxies.
+        // The middlewares of a chain share their trusted proxies.
         let trusted = guards.iter().flat_map(|guard| &guard.middleware.filters.trusted);
         let trusted: BTreeSet<_> = trusted.copied().collect();
         for guard in &mut guards {
@@ -206,10 +206,10 @@ impl<'a> Resolver<'a> {
         if let Some(problem) = &middleware.filters.problem {
             return Err(unusable(name, problem));
         }
-        let members = std::mem::take(&mut middleware.filters.middlewares);
+        let links = std::mem::take(&mut middleware.filters.middlewares);
         let servers = self.servers(owner, &middleware.filters)?;
         guards.push(Guard { name: name.to_owned(), middleware, servers, is_default: false });
-        members.iter().try_for_each(|member| self.expand(owner, member, guards))
+        links.iter().try_for_each(|link| self.expand(owner, link, guards))
     }
 
     /// Finds `NAME@docker`. Several projects may define it if they mean the same.

@@ -60,9 +60,9 @@ pub(crate) fn behind_proxy(
     rivals: &[&Plan],
 ) -> BehindProxy {
     let is_new = previous.is_none_or(|plan| plan.revision != *revision.id());
-    let is_handover = is_new && revision.origin.kind() == CommandKind::Serve;
+    let is_serve = is_new && revision.origin.kind() == CommandKind::Serve;
     let mut behind = BehindProxy::default();
-    if !is_handover && revision.intent != Intent::RemoveWithVolumes {
+    if !is_serve && revision.intent != Intent::RemoveWithVolumes {
         for plan in previous.iter().chain(rivals) {
             behind.everywhere |= plan.behind_proxy.everywhere;
             behind.hosts.extend(plan.behind_proxy.hosts.iter().cloned());

@@ -52,7 +52,7 @@ pub(crate) fn groups<'a>(
     groups.into_values().collect()
 }
 
-/// Disjoint sets of numbers, each identified by its lowest member.
+/// Disjoint sets of numbers, each identified by its lowest element.
 struct DisjointSets(Vec<usize>);
 
 impl DisjointSets {

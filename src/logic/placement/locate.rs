@@ -202,13 +202,13 @@ impl Located {
             let host = hosts.first().map(|(_, host)| *host);
             let shared = unit.data.iter().filter_map(|data| self.shared.get_key_value(key(data)));
             let shared = shared.map(|(path, hosts)| (path.clone(), hosts.clone()));
-            for member in input.revision.companions(unit.name).iter().chain([unit.name]) {
-                let before = winner.and_then(|winner| winner.deployment(member));
+            for pod_service in input.revision.companions(unit.name).iter().chain([unit.name]) {
+                let before = winner.and_then(|winner| winner.deployment(pod_service));
                 let before = before.and_then(|before| before.placement.data_host.as_ref());
                 // The plan may not have arrived yet for the revision that named a host.
                 let data_host = host.filter(|_| !follows || before.is_some()).cloned();
-                let service = revision.deployments.get_mut(member);
-                let job = revision.jobs.get_mut(member).map(|job| &mut job.deployment);
+                let service = revision.deployments.get_mut(pod_service);
+                let job = revision.jobs.get_mut(pod_service).map(|job| &mut job.deployment);
                 if let Some(deployment) = service.or(job) {
                     deployment.placement.data_host = data_host;
                     deployment.placement.data_from = self.arriving.get(unit.name).cloned();
@@ -261,8 +261,8 @@ fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
 pub(crate) fn pods(
     revision: &SealedRevision,
 ) -> impl Iterator<Item = (&ServiceName, Cow<'_, Deployment>)> {
-    let leaders = revision.deployments.keys().filter(|name| revision.leader(name) == *name);
-    leaders.filter_map(|name| Some((name, revision.pod(name)?)))
+    let mains = revision.deployments.keys().filter(|name| revision.main_of(name) == *name);
+    mains.filter_map(|name| Some((name, revision.pod(name)?)))
 }
 
 /// Returns everything in a revision that has data on a host.
@@ -355,8 +355,8 @@ pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<St
             || awaits_takeover(view, name, host).is_some()
             || plan.is_some_and(|plan| plan.intent == Intent::Run)
                 && view.has_volume(host, &moves::incoming(name));
-        if let Some(holder) = view.volume_host(name).filter(|_| is_tracked && !is_there) {
-            host.clone_from(holder);
+        if let Some(home) = view.volume_host(name).filter(|_| is_tracked && !is_there) {
+            host.clone_from(home);
         }
         if let Some(to) = moved_to(view, name, host) {
             host.clone_from(to);

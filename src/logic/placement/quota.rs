@@ -207,10 +207,10 @@ pub fn wanted(view: &ClusterView<'_>, revision: &Revision) -> BTreeMap<ServiceNa
     let sizes = plan.map(|plan| carried_on(revision, &plan.sizes)).unwrap_or_default();
     let services = revision.deployments.iter().filter(|_| revision.intent == Intent::Run);
     let costs = services.map(|(service, deployment)| {
-        let leader =
+        let main =
             deployment.joins.as_ref().and_then(|name| revision.deployments.get_key_value(name));
         let size = sizes.get(service).map(|sizing| sizing.size).unwrap_or_default();
-        let n = desired_replicas(view, plan, leader.unwrap_or((service, deployment)));
+        let n = desired_replicas(view, plan, main.unwrap_or((service, deployment)));
         (service.clone(), Cost::of(deployment, size).times(n))
     });
     costs.collect()

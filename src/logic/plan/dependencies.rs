@@ -176,7 +176,7 @@ impl<'a> Planner<'a> {
                 continue;
             };
             let Some(deployment) = revision.deployments.get(service) else { continue };
-            if !is_there || revision.leader(service) != service {
+            if !is_there || revision.main_of(service) != service {
                 continue;
             }
             let needed =
@@ -210,14 +210,14 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Returns the leaders of the pods that a service in `left` from another pod depends on, directly or not. Returns none
+/// Returns the main services of the pods that a service in `left` from another pod depends on, directly or not. Returns none
 /// if all of them wait for one another in a cycle.
 fn needed_pods<'r>(
     revision: &'r SealedRevision,
     left: &BTreeSet<&ServiceName>,
 ) -> BTreeSet<&'r ServiceName> {
     let left = revision.deployments.keys().filter(|name| left.contains(name));
-    let mut pending: Vec<_> = left.clone().map(|name| (name, revision.leader(name))).collect();
+    let mut pending: Vec<_> = left.clone().map(|name| (name, revision.main_of(name))).collect();
     // The pods from which each service is reached. Two are enough, because one of them is not its own.
     let mut reached: BTreeMap<&ServiceName, BTreeSet<&ServiceName>> = BTreeMap::new();
     let mut needed = BTreeSet::new();
@@ -226,11 +226,11 @@ fn needed_pods<'r>(
         if origins.len() >= 2 || !origins.insert(from) {
             continue;
         }
-        needed.extend(Some(revision.leader(service)).filter(|own| *own != from));
+        needed.extend(Some(revision.main_of(service)).filter(|own| *own != from));
         let deployment = revision.deployments.get(service).into_iter();
         pending.extend(deployment.flat_map(|it| it.depends_on.keys()).map(|on| (on, from)));
     }
-    if left.into_iter().all(|name| needed.contains(revision.leader(name))) {
+    if left.into_iter().all(|name| needed.contains(revision.main_of(name))) {
         needed.clear();
     }
     needed

@@ -1,8 +1,8 @@
 //! Gang scheduling: deployments whose replicas run all together or not at all, such as the processes of a distributed
 //! training. Timeouts are part of the view.
 //!
-//! Either all members are placed in one plan, or none. If one fails or its host dies, all are removed, and placed again
-//! once no live host has any of them left, so that members of two attempts never meet.
+//! Either all workers are placed in one plan, or none. If one fails or its host dies, all are removed, and placed again
+//! once no live host has any of them left, so that workers of two attempts never meet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,22 +14,22 @@ use muster_model::{
     RestartPolicy, ServiceName, Waiting,
 };
 
-/// Number of failed attempts to create a container after which a member counts as failed; takes about half a minute.
+/// Number of failed attempts to create a container after which a worker counts as failed; takes about half a minute.
 const CREATE_ATTEMPTS_MAX: u32 = 8;
 
 /// Index under which a gang's waiting time is recorded. No replica has this number.
 pub(crate) const GANG_INDEX: u32 = 0;
 
-/// Returns the gang of a deployment and its number of members.
+/// Returns the gang of a deployment and its number of workers.
 pub fn gang_of(deployment: &Deployment) -> Option<(&Gang, u32)> {
     match (deployment.gang.as_ref(), deployment.replicas) {
         (Some(gang), Replicas::Count(size)) => Some((gang, size)),
-        // The translator rejects gangs with global services, because their number of members is unknown.
+        // The translator rejects gangs with global services, because their number of workers is unknown.
         (Some(_), Replicas::Global) | (None, _) => None,
     }
 }
 
-/// Returns the additional environment variables that describe a member and the others.
+/// Returns the additional environment variables that describe a worker and the others.
 pub fn environment(
     deployment: &Deployment,
     replica: &ReplicaId,
@@ -50,7 +50,7 @@ pub fn environment(
     pairs.collect()
 }
 
-enum MemberState {
+enum WorkerState {
     Healthy,
     Finished,
     /// It has failed, with the reason.
@@ -90,32 +90,32 @@ impl Planner<'_> {
         let mut state = known.clone();
         let before = self.previous.into_iter().flat_map(|plan| &plan.assignments);
         let before = before.filter(|a| a.replica.service == *service && !a.outgoing);
-        let members: Vec<Assignment> = before.cloned().collect();
+        let workers: Vec<Assignment> = before.cloned().collect();
         match state.stage {
             GangStage::Waiting | GangStage::TimedOut => {}
             GangStage::Failed | GangStage::Done => {
-                for member in members.into_iter().filter(Assignment::is_over) {
-                    self.keep_member(member, target);
+                for worker in workers.into_iter().filter(Assignment::is_over) {
+                    self.keep_worker(worker, target);
                 }
             }
-            GangStage::Running => self.check_gang(&mut state, members, target),
+            GangStage::Running => self.check_gang(&mut state, workers, target),
         }
         state
     }
 
-    /// Checks the members of a running gang.
-    fn check_gang(&mut self, state: &mut GangState, members: Vec<Assignment>, target: &Target<'_>) {
-        let fates: Vec<MemberState> =
-            members.iter().map(|member| self.member_state(member, target)).collect();
+    /// Checks the workers of a running gang.
+    fn check_gang(&mut self, state: &mut GangState, workers: Vec<Assignment>, target: &Target<'_>) {
+        let fates: Vec<WorkerState> =
+            workers.iter().map(|worker| self.worker_state(worker, target)).collect();
         let failed = fates.iter().find_map(|fate| match fate {
-            MemberState::Failed(message) => Some(message.clone()),
-            MemberState::Healthy | MemberState::Finished | MemberState::Lost(_) => None,
+            WorkerState::Failed(message) => Some(message.clone()),
+            WorkerState::Healthy | WorkerState::Finished | WorkerState::Lost(_) => None,
         });
         let lost = fates.iter().find_map(|fate| match fate {
-            MemberState::Lost(message) => Some(message.clone()),
-            MemberState::Healthy | MemberState::Finished | MemberState::Failed(_) => None,
+            WorkerState::Lost(message) => Some(message.clone()),
+            WorkerState::Healthy | WorkerState::Finished | WorkerState::Failed(_) => None,
         });
-        let n_over = fates.iter().filter(|fate| matches!(fate, MemberState::Finished)).count();
+        let n_over = fates.iter().filter(|fate| matches!(fate, WorkerState::Finished)).count();
         if let Some(message) = failed {
             state.failures += 1;
             state.reason = Some(message);
@@ -129,12 +129,12 @@ impl Planner<'_> {
                 return;
             }
             state.stage = GangStage::Failed;
-            for (member, fate) in members.into_iter().zip(&fates) {
-                // A completed member is kept for its logs; the others cannot continue without it.
+            for (worker, fate) in workers.into_iter().zip(&fates) {
+                // A completed worker is kept for its logs; the others cannot continue without it.
                 let (done, failed) =
-                    (matches!(fate, MemberState::Finished), matches!(fate, MemberState::Failed(_)));
+                    (matches!(fate, WorkerState::Finished), matches!(fate, WorkerState::Failed(_)));
                 if done || failed {
-                    self.keep_member(Assignment { done, failed, ..member }, target);
+                    self.keep_worker(Assignment { done, failed, ..worker }, target);
                 }
             }
             return;
@@ -143,53 +143,53 @@ impl Planner<'_> {
             (state.stage, state.reason) = (GangStage::Waiting, Some(message));
             return;
         }
-        let is_done = n_over == members.len();
+        let is_done = n_over == workers.len();
         if is_done {
             (state.stage, state.reason) = (GangStage::Done, None);
         }
-        for member in members {
-            let done = is_done || member.done;
-            self.keep_member(Assignment { done, ..member }, target);
+        for worker in workers {
+            let done = is_done || worker.done;
+            self.keep_worker(Assignment { done, ..worker }, target);
         }
     }
 
-    fn member_state(&self, member: &Assignment, target: &Target<'_>) -> MemberState {
-        let name = format!("rank {}", member.replica.index.saturating_sub(1));
-        let status = self.view.last_status(member);
-        if member.done || status.is_some_and(|status| status.phase == Phase::Completed) {
-            return MemberState::Finished;
+    fn worker_state(&self, worker: &Assignment, target: &Target<'_>) -> WorkerState {
+        let name = format!("rank {}", worker.replica.index.saturating_sub(1));
+        let status = self.view.last_status(worker);
+        if worker.done || status.is_some_and(|status| status.phase == Phase::Completed) {
+            return WorkerState::Finished;
         }
         if let Some(status) = status {
             let cannot = status.failures >= CREATE_ATTEMPTS_MAX;
             if status.phase == Phase::Failed && (status.exit_code.is_some() || cannot) {
                 let why = status.reason.as_deref().unwrap_or("it ended");
-                return MemberState::Failed(format!("{name} failed: {why}"));
+                return WorkerState::Failed(format!("{name} failed: {why}"));
             }
         }
-        if self.view.is_gone(&member.host) {
-            return MemberState::Lost(format!("the host of {name} is dead"));
+        if self.view.is_gone(&worker.host) {
+            return WorkerState::Lost(format!("the host of {name} is dead"));
         }
-        if self.is_superseded(member, target) {
-            return MemberState::Lost(format!("the data of {name} is on another host"));
+        if self.is_superseded(worker, target) {
+            return WorkerState::Lost(format!("the data of {name} is on another host"));
         }
-        let highest = self.highest.get(&member.replica).copied().unwrap_or_default();
-        if highest > member.generation {
-            return MemberState::Lost(format!(
+        let highest = self.highest.get(&worker.replica).copied().unwrap_or_default();
+        if highest > worker.generation {
+            return WorkerState::Lost(format!(
                 "{name} was started on the other side of a partition"
             ));
         }
-        MemberState::Healthy
+        WorkerState::Healthy
     }
 
-    fn keep_member(&mut self, mut member: Assignment, target: &Target<'_>) {
-        if member.spec_hash == target.spec_hash {
-            member.revision = target.revision.id().clone();
+    fn keep_worker(&mut self, mut worker: Assignment, target: &Target<'_>) {
+        if worker.spec_hash == target.spec_hash {
+            worker.revision = target.revision.id().clone();
         }
-        self.load.add(&member.host, &member.replica, &target.deployment, &member.devices);
-        self.assignments.insert(member.replica.clone(), member);
+        self.load.add(&worker.host, &worker.replica, &target.deployment, &worker.devices);
+        self.assignments.insert(worker.replica.clone(), worker);
     }
 
-    /// Places all members of a gang, or none.
+    /// Places all workers of a gang, or none.
     pub(super) fn fill_gang(&mut self, service: &ServiceName, target: &Target<'_>, size: u32) {
         let Some(mut state) = self.gangs.get(service).cloned() else { return };
         let replicas: Vec<ReplicaId> =
@@ -255,7 +255,7 @@ impl Planner<'_> {
 
     /// # Errors
     ///
-    /// Returns how many members fit, and why the next one does not; then none is placed.
+    /// Returns how many workers fit, and why the next one does not; then none is placed.
     fn place_all(
         &mut self,
         replicas: &[ReplicaId],

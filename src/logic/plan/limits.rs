@@ -21,10 +21,10 @@ pub(super) struct QuotaUsage {
 impl QuotaUsage {
     /// Returns the cost of a replica of a service with its companions, or `None` if there is no such service.
     fn pod(&self, revision: &SealedRevision, service: &ServiceName) -> Option<Cost> {
-        let members = revision.companions(service).iter().chain([service]);
-        let costs = members.map(|member| {
-            let size = self.sizes.get(member).copied().unwrap_or_default();
-            Some(Cost::of(revision.deployments.get(member)?, size))
+        let pod_services = revision.companions(service).iter().chain([service]);
+        let costs = pod_services.map(|pod_service| {
+            let size = self.sizes.get(pod_service).copied().unwrap_or_default();
+            Some(Cost::of(revision.deployments.get(pod_service)?, size))
         });
         costs.sum()
     }
@@ -62,7 +62,7 @@ impl Planner<'_> {
         for copy in self.assignments.values().chain(&self.outgoing).chain(&self.stranded) {
             let service = &copy.replica.service;
             let revision = state.revision(self.app, &copy.revision);
-            let revision = revision.filter(|revision| revision.leader(service) == service);
+            let revision = revision.filter(|revision| revision.main_of(service) == service);
             if let Some(cost) = revision.and_then(|revision| quota_usage.pod(revision, service)) {
                 quota_usage.add(&copy.replica, cost);
             }

@@ -25,7 +25,7 @@ pub(super) fn waiting(service: &ServiceName) -> Waiting {
 impl Planner<'_> {
     /// Returns the state for a replica that is about to be placed with a spec.
     pub(super) fn one_time_init(&self, replica: &ReplicaId, target: &Target<'_>) -> OneTimeInit {
-        // Companions run theirs on the same host as their leader.
+        // Companions run theirs on the same host as their main service.
         let companions = target.revision.companions(&replica.service).iter();
         let mut pod = companions.chain([&replica.service]);
         let has_common_steps = |service: &ServiceName| {

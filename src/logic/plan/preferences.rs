@@ -9,7 +9,7 @@ use crate::placement::schedule::{self, Part, Request, place_together};
 use muster_model::{Deployment, HostId, Liveness, ReplicaId, Replicas};
 
 /// The first replica of a service, and its spec.
-type Member<'a> = (ReplicaId, &'a Target<'a>);
+type Candidate<'a> = (ReplicaId, &'a Target<'a>);
 
 impl<'a> Planner<'a> {
     /// Sets the preferred hosts of all services.
@@ -19,10 +19,10 @@ impl<'a> Planner<'a> {
         self.prefer_host_network();
     }
 
-    fn members(&self, is_member: impl Fn(&Deployment) -> bool) -> Vec<Member<'a>> {
+    fn candidates(&self, is_candidate: impl Fn(&Deployment) -> bool) -> Vec<Candidate<'a>> {
         let all = self.targets.iter().filter(|(_, target)| {
             matches!(target.deployment.replicas, Replicas::Count(1..))
-                && is_member(&target.deployment)
+                && is_candidate(&target.deployment)
         });
         all.map(|(service, target)| (self.replica(service, 1), target)).collect()
     }
@@ -40,7 +40,7 @@ impl<'a> Planner<'a> {
     }
 
     fn prefer_named_hosts(&mut self) {
-        for (replica, target) in self.members(|it| it.placement.preferred_host.is_some()) {
+        for (replica, target) in self.candidates(|it| it.placement.preferred_host.is_some()) {
             if let Some(host) = self.named_host(&target.deployment) {
                 self.load.prefer(&replica, BTreeSet::from([host.clone()]));
             }
@@ -50,7 +50,7 @@ impl<'a> Planner<'a> {
     /// `/dev/ttyUSB0` is another device on each host. So a single replica starts where `up` ran, and stays there.
     fn prefer_devices(&mut self) {
         for (replica, target) in
-            self.members(|deployment| device_paths(deployment).next().is_some())
+            self.candidates(|deployment| device_paths(deployment).next().is_some())
         {
             let equipped = self.view.hosts.iter().filter(|(_, host)| {
                 host.liveness != Liveness::Dead
@@ -72,9 +72,9 @@ impl<'a> Planner<'a> {
     /// `host-gateway` only reaches the container's own host. So services with it follow those on the host's network.
     fn prefer_host_network(&mut self) {
         let servers = self
-            .members(|it| it.container.uses_host_network() && it.replicas == Replicas::Count(1));
+            .candidates(|it| it.container.uses_host_network() && it.replicas == Replicas::Count(1));
         let clients = self
-            .members(|it| it.container.uses_host_gateway() && !it.container.uses_host_network());
+            .candidates(|it| it.container.uses_host_gateway() && !it.container.uses_host_network());
         if servers.is_empty() || clients.is_empty() {
             return;
         }
@@ -105,14 +105,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the host of a server, or else that of a client's data, or else the best one for all.
-    fn common_host(&self, servers: &[Member<'a>], clients: &[Member<'a>]) -> Option<HostId> {
-        let data = |(_, target): &Member<'a>| {
+    fn common_host(&self, servers: &[Candidate<'a>], clients: &[Candidate<'a>]) -> Option<HostId> {
+        let data = |(_, target): &Candidate<'a>| {
             let all = target.revision.local_data(&target.deployment);
             let pinned = all.iter().find_map(|data| self.pins.get(&data.name));
             let located = || target.deployment.placement.data_host.clone();
             pinned.cloned().or_else(located).or_else(|| Some(self.pins_of(target).pop()?.1))
         };
-        let running = |(replica, _): &Member<'a>| {
+        let running = |(replica, _): &Candidate<'a>| {
             let assignment =
                 self.assignments.get(replica).filter(|_| !self.stale.contains(replica));
             assignment.map(|assignment| assignment.host.clone())

@@ -38,8 +38,8 @@ pub(super) fn evaluate(
     let (mut rollouts, mut probations) = (BTreeMap::new(), BTreeMap::new());
     let Some(previous) = previous else { return Evaluation::default() };
     for (service, deployment) in &revision.deployments {
-        // Companions are updated and rolled back with their leader.
-        if revision.leader(service) != service {
+        // Companions are updated and rolled back with their main service.
+        if revision.main_of(service) != service {
             continue;
         }
         let Some(desired_hash) = revision.container_hash(service) else { continue };
@@ -158,7 +158,7 @@ fn former<'a>(view: &ClusterView<'_>, old: impl Iterator<Item = &'a Assignment>)
     let mut working = old.filter(|a| past(a).is_none_or(|past| !past.never_ready)).peekable();
     let oldest = *working.peek()?;
     let was_crashing = view.last_status(oldest).is_some_and(keeps_crashing);
-    // A port that only some replicas open, such as a leader's, cannot be required of all.
+    // A port that only some replicas open, such as a main service's, cannot be required of all.
     let open = working.filter_map(|a| Some(past(a)?.open_ports.clone()));
     let ports = open.filter(|ports| !ports.is_empty()).reduce(|all, own| &all & &own);
     Some(Former {

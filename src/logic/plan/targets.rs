@@ -46,9 +46,9 @@ pub fn targets<'a>(
     scalings: &BTreeMap<ServiceName, Scaling>,
 ) -> Targets<'a> {
     let one = |(service, deployment): (&'a ServiceName, &'a Deployment)| {
-        // Companions are rolled back together with their leader.
-        let leader = revision.leader(service);
-        let rollout = rollouts.get(leader);
+        // Companions are rolled back together with their main service.
+        let main = revision.main_of(service);
+        let rollout = rollouts.get(main);
         let rollout = rollout.filter(|rollout| rollout.stage.is_back());
         let former = rollout.and_then(|rollout| former(state, revision, service, rollout));
         let mut target = former.unwrap_or_else(|| Target {
@@ -57,8 +57,8 @@ pub fn targets<'a>(
             spec_hash: revision.container_hash(service).map_or("", String::as_str),
             policy: deployment.update,
         });
-        let has_rules = revision.deployments.get(leader).is_some_and(|d| d.autoscale.is_some());
-        let scaling = scalings.get(leader).filter(|_| has_rules);
+        let has_rules = revision.deployments.get(main).is_some_and(|d| d.autoscale.is_some());
+        let scaling = scalings.get(main).filter(|_| has_rules);
         if let (Some(scaling), Replicas::Count(_)) = (scaling, deployment.replicas) {
             target.deployment.to_mut().replicas = Replicas::Count(scaling.target);
         }
@@ -80,14 +80,14 @@ pub fn reserve_sizes(targets: &mut Targets<'_>, sizes: &BTreeMap<ServiceName, Si
         return;
     }
     for (service, target) in targets {
-        let members = target.revision.companions(service).iter().chain([*service]);
-        let members = members.filter_map(|member| {
-            let resources = &target.revision.deployments.get(member)?.container.resources;
-            Some((resources, sizes.get(member)?.size))
+        let pod_services = target.revision.companions(service).iter().chain([*service]);
+        let pod_services = pod_services.filter_map(|pod_service| {
+            let resources = &target.revision.deployments.get(pod_service)?.container.resources;
+            Some((resources, sizes.get(pod_service)?.size))
         });
-        let members: Vec<_> = members.collect();
-        if !members.is_empty() {
-            vertical::reserve(target.deployment.to_mut(), members.into_iter());
+        let pod_services: Vec<_> = pod_services.collect();
+        if !pod_services.is_empty() {
+            vertical::reserve(target.deployment.to_mut(), pod_services.into_iter());
         }
     }
 }
@@ -157,12 +157,12 @@ pub fn spec_of<'a>(
     let revision: &Revision = state.revision(&plan.app, &assignment.revision)?;
     match plan.run(replica) {
         Some(run) => run_of(revision, run),
-        None => revision.deployments.get(&replica.service).map(member_of),
+        None => revision.deployments.get(&replica.service).map(worker_of),
     }
 }
 
-/// A member of a gang is not restarted on its own.
-fn member_of(deployment: &Deployment) -> Cow<'_, Deployment> {
+/// A worker of a gang is not restarted on its own.
+fn worker_of(deployment: &Deployment) -> Cow<'_, Deployment> {
     match &deployment.gang {
         None => Cow::Borrowed(deployment),
         Some(_) => Cow::Owned(Deployment { restart: RestartPolicy::Never, ..deployment.clone() }),

@@ -173,8 +173,8 @@ fn data_pins_a_replica_to_a_dead_host() {
     // Host 1 plans, so it must not be the one that dies.
     cluster.drain(1);
     let before = cluster.deploy(with_volume(1));
-    let holder = before.assignments[0].host.clone();
-    let index = host_number(&holder);
+    let home = before.assignments[0].host.clone();
+    let index = host_number(&home);
     cluster.kill(index);
     let plan = cluster.plan().unwrap();
     assert_eq!(short(&plan), short(&before));
@@ -457,8 +457,8 @@ fn host_port_does_not_force_stop_first_across_hosts() {
 fn drained_host_gets_no_new_replicas_even_with_their_data() {
     let mut cluster = Cluster::new(2);
     let before = cluster.deploy(with_volume(1));
-    let holder = host_number(&before.assignments[0].host);
-    cluster.drain(holder);
+    let home = host_number(&before.assignments[0].host);
+    cluster.drain(home);
     assert_eq!(cluster.plan(), None, "what runs there runs on");
     let mut none = at(2, with_volume(1));
     none.deployments.values_mut().for_each(|d| d.replicas = Replicas::Count(0));
@@ -558,8 +558,8 @@ fn newer_replica_wins_after_a_partition_if_the_older_one_crashed() {
 fn host_with_the_data_wins_a_conflict() {
     let mut cluster = Cluster::new(3);
     let before = cluster.deploy(with_volume(1));
-    let holder = before.assignments[0].host.clone();
-    let other_host = (1..=3).map(host).find(|id| *id != holder).unwrap();
+    let home = before.assignments[0].host.clone();
+    let other_host = (1..=3).map(host).find(|id| *id != home).unwrap();
     let mut theirs = before.clone();
     theirs.number += 1;
     theirs.assignments[0].generation = Generation(4);
@@ -567,7 +567,7 @@ fn host_with_the_data_wins_a_conflict() {
     let ours = Plan { number: before.number + 5, ..before.clone() };
     cluster.planned_by(2, theirs);
     cluster.planned_by(1, ours);
-    assert_eq!(short(&cluster.settle()), [format!("db/1@{holder}.g1")]);
+    assert_eq!(short(&cluster.settle()), [format!("db/1@{home}.g1")]);
 }
 
 #[test]

@@ -25,13 +25,13 @@ use muster_model::{
 };
 
 /// A service that data ties to a host.
-struct Member<'t> {
+struct DataUser<'t> {
     target: &'t Target<'t>,
     data: BTreeSet<LocalData>,
     is_job: bool,
 }
 
-type Members<'t> = BTreeMap<&'t ServiceName, Member<'t>>;
+type DataUsers<'t> = BTreeMap<&'t ServiceName, DataUser<'t>>;
 
 /// The host of each volume and path, if it has one.
 type Locations = BTreeMap<String, HostId>;
@@ -44,7 +44,7 @@ impl Planner<'_> {
         let jobs = self.job_targets();
         let services = self.targets.iter().map(|one| (one, false));
         let services = services.chain(jobs.iter().map(|one| (one, true)));
-        let mut members = Members::new();
+        let mut data_users = DataUsers::new();
         let mut places = Locations::new();
         for ((service, target), is_job) in services {
             let data = current_data((target.revision, &target.deployment), service, self.revision);
@@ -56,10 +56,10 @@ impl Planner<'_> {
                     places.entry(one.name.clone()).or_insert(host);
                 }
             }
-            members.insert(service, Member { target, data, is_job });
+            data_users.insert(service, DataUser { target, data, is_job });
         }
-        self.place_groups(&members, &mut places);
-        for data in members.values().flat_map(|member| &member.data) {
+        self.place_groups(&data_users, &mut places);
+        for data in data_users.values().flat_map(|data_user| &data_user.data) {
             let Some(host) = places.get(&data.name) else { continue };
             // Data that existed before the app has a known location, but copies are made by the pins.
             let has_copies = self
@@ -73,7 +73,7 @@ impl Planner<'_> {
                 self.pins.insert(data.name.clone(), host.clone());
             }
         }
-        self.reserve_for_missing(&Vec::from_iter(members.keys().copied()), &members, &places);
+        self.reserve_for_missing(&Vec::from_iter(data_users.keys().copied()), &data_users, &places);
         self.pin_replicas();
     }
 
@@ -101,21 +101,21 @@ impl Planner<'_> {
     }
 
     /// Assigns a host to the data of each group that has none yet.
-    fn place_groups(&mut self, members: &Members<'_>, places: &mut Locations) {
+    fn place_groups(&mut self, data_users: &DataUsers<'_>, places: &mut Locations) {
         let is_open = |data: &BTreeSet<LocalData>, places: &Locations| {
             data.iter().any(|data| !places.contains_key(&data.name))
         };
-        if !members.values().any(|member| is_open(&member.data, places)) {
+        if !data_users.values().any(|data_user| is_open(&data_user.data, places)) {
             return;
         }
-        let mut all = groups(&mounted(members, members.keys().copied(), |_| true));
+        let mut all = groups(&mounted(data_users, data_users.keys().copied(), |_| true));
         let persistent = bundles::persistent_groups(&all);
         all.retain(|group| is_open(&group.data, places));
-        self.place_bundles(persistent, members, places);
+        self.place_bundles(persistent, data_users, places);
         let (placed, all): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|group| !is_open(&group.data, places));
         for group in placed {
-            self.reserve_for_missing(&group.services, members, places);
+            self.reserve_for_missing(&group.services, data_users, places);
         }
         for group in all {
             let hosts: BTreeSet<&HostId> =
@@ -126,21 +126,21 @@ impl Planner<'_> {
                 vec![group]
             } else {
                 let is_open = |one: &LocalData| !places.contains_key(&one.name);
-                groups(&mounted(members, group.services, is_open))
+                groups(&mounted(data_users, group.services, is_open))
             };
             for group in parts {
                 let open = group.data.iter().filter(|data| !places.contains_key(&data.name));
                 let open: BTreeSet<String> = open.map(|data| data.name.clone()).collect();
-                match self.place_group(&group.services, members, places) {
+                match self.place_group(&group.services, data_users, places) {
                     Ok(host) => {
                         places.extend(open.into_iter().map(|name| (name, host.clone())));
                         // The next group must not count on the same resources.
-                        self.reserve_for_missing(&group.services, members, places);
+                        self.reserve_for_missing(&group.services, data_users, places);
                     }
                     Err(rejections) => {
                         for service in group.services {
                             // Running replicas are still updated if they do not need new data.
-                            let mut data = members[service].data.iter();
+                            let mut data = data_users[service].data.iter();
                             let updates = data.any(|data| open.contains(&data.name));
                             let refusal = Refusal { updates, rejections: rejections.clone() };
                             for name in [service.clone(), self.revision.run_name(service)] {
@@ -157,10 +157,10 @@ impl Planner<'_> {
     fn place_group(
         &mut self,
         services: &[&ServiceName],
-        members: &Members<'_>,
+        data_users: &DataUsers<'_>,
         places: &Locations,
     ) -> Result<HostId, Rejections> {
-        let data = services.iter().flat_map(|service| &members[*service].data);
+        let data = services.iter().flat_map(|service| &data_users[*service].data);
         let hosts: BTreeSet<&HostId> = data.filter_map(|data| places.get(&data.name)).collect();
         let bound = match hosts.into_iter().collect::<Vec<_>>().as_slice() {
             [] => None,
@@ -170,7 +170,7 @@ impl Planner<'_> {
             [..] => return Err(Rejections::everywhere(Filter::Data, self.view)),
         };
         let view = self.view;
-        self.try_placing(services, members, |parts, running, load| {
+        self.try_placing(services, data_users, |parts, running, load| {
             place_together(parts, bound, running, view, load).cloned()
         })
     }
@@ -180,13 +180,13 @@ impl Planner<'_> {
     fn try_placing<T>(
         &mut self,
         services: &[&ServiceName],
-        members: &Members<'_>,
+        data_users: &DataUsers<'_>,
         place: impl FnOnce(&[Part<'_>], &BTreeMap<&HostId, u32>, &Load) -> T,
     ) -> T {
         let replicas: Vec<ReplicaId> =
             services.iter().map(|service| self.replica(service, 1)).collect();
         let parts = replicas.iter().map(|replica| {
-            let Member { target, is_job, .. } = &members[&replica.service];
+            let DataUser { target, is_job, .. } = &data_users[&replica.service];
             let count = match target.deployment.replicas {
                 Replicas::Count(count) if !is_job => count,
                 Replicas::Count(_) | Replicas::Global => 0,
@@ -198,7 +198,7 @@ impl Planner<'_> {
         let assignments = services.iter().flat_map(|service| self.of_service(service));
         let running: Vec<Assignment> = assignments.cloned().collect();
         let spec =
-            |assignment: &Assignment| &*members[&assignment.replica.service].target.deployment;
+            |assignment: &Assignment| &*data_users[&assignment.replica.service].target.deployment;
         let mut on: BTreeMap<&HostId, u32> = BTreeMap::new();
         for assignment in &running {
             self.load.remove(
@@ -226,13 +226,13 @@ impl Planner<'_> {
     fn reserve_for_missing(
         &mut self,
         services: &[&ServiceName],
-        members: &Members<'_>,
+        data_users: &DataUsers<'_>,
         places: &Locations,
     ) {
-        let services = services.iter().map(|service| (*service, &members[*service]));
-        for (service, member) in services.filter(|(_, member)| !member.is_job) {
-            let deployment = &*member.target.deployment;
-            let hosts = member.data.iter().map(|data| places.get(&data.name));
+        let services = services.iter().map(|service| (*service, &data_users[*service]));
+        for (service, data_user) in services.filter(|(_, data_user)| !data_user.is_job) {
+            let deployment = &*data_user.target.deployment;
+            let hosts = data_user.data.iter().map(|data| places.get(&data.name));
             let Some(hosts) = hosts.collect::<Option<BTreeSet<&HostId>>>() else { continue };
             let (Replicas::Count(count), Some(host), 1) =
                 (deployment.replicas, hosts.first().copied(), hosts.len())
@@ -297,12 +297,12 @@ impl Planner<'_> {
 
 /// Returns the relevant local data that these services mount.
 fn mounted<'m>(
-    members: &Members<'m>,
+    data_users: &DataUsers<'m>,
     services: impl IntoIterator<Item = &'m ServiceName>,
     counts: impl Fn(&LocalData) -> bool,
 ) -> BTreeMap<&'m ServiceName, BTreeSet<LocalData>> {
     let one = |service: &'m ServiceName| {
-        let data = members[service].data.iter().filter(|data| counts(data));
+        let data = data_users[service].data.iter().filter(|data| counts(data));
         (service, data.cloned().collect())
     };
     services.into_iter().map(one).collect()

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use muster_model::{
     ContainerSpec, DOCKER_API_LABEL, Deployment, Difference, IMAGE_PIN_LABEL, IMAGE_SOURCE_LABEL,
-    Intent, Job, PULL_INTERVAL_LABEL, PortMode, PortRange, Revision, SealedRevision, ServiceName,
-    sha256_hex,
+    Intent, Job, PULL_INTERVAL_LABEL, PortMode, PortRange, Revision, Route, SealedRevision,
+    ServiceName, sha256_hex,
 };
 
 /// Returns the differences by service and key. For secrets, only shows that they differ.
@@ -150,7 +150,7 @@ fn flatten_deployment(deployment: &Deployment) -> KeyValues {
         // The labels already show them.
         all.remove("middlewares");
         if let Some(routes) = all.get_mut("routes") {
-            *routes = deployment.routes.iter().map(crate::ingress::configured).collect();
+            *routes = deployment.routes.iter().map(configured).collect();
         }
         if let Some(Value::Object(placement)) = all.get_mut("placement") {
             placement.remove("data_host");
@@ -254,6 +254,14 @@ fn flatten(path: String, value: &Value, into: &mut KeyValues) {
             into.insert(path, value.to_string());
         }
     }
+}
+
+/// Returns a route as the user has configured it, without the mark and the fallback for older hosts.
+pub fn configured(route: &Route) -> Value {
+    let mut route = route.clone();
+    route.filters.has_default = false;
+    let mut value = json!(route);
+    value.get_mut("guarded").map(Value::take).unwrap_or(value)
 }
 
 #[cfg(test)]

@@ -100,12 +100,12 @@ pub fn survey(
 ) -> Vec<Failback> {
     let survey = Survey::of(view, Proposal { revision: requested, ..Proposal::default() });
     let decide = |set: &DataSet| {
-        let services = set.members.iter().flat_map(|member| {
+        let services = set.members.iter().flat_map(|share| {
             let revision =
-                requested.filter(|it| it.app == member.app).or(view.state.winner(&member.app));
-            member.services.iter().filter_map(move |service| {
+                requested.filter(|it| it.app == share.app).or(view.state.winner(&share.app));
+            share.services.iter().filter_map(move |service| {
                 let first =
-                    ReplicaId { app: member.app.clone(), service: service.clone(), index: 1 };
+                    ReplicaId { app: share.app.clone(), service: service.clone(), index: 1 };
                 Some((first, revision?.deployments.get(service)?))
             })
         });
@@ -161,7 +161,7 @@ impl Subject<'_> {
         self.services.iter().filter_map(|(_, deployment)| preference(deployment))
     }
 
-    /// Returns the takeovers that have put members on the current host.
+    /// Returns the takeovers that have put data of the set on the current host.
     fn takeovers(&self) -> impl Iterator<Item = (&String, &Takeover)> {
         let all = self.view.plans.get(&self.set.leader).into_iter().flat_map(|it| &it.takeovers);
         all.filter(|(name, takeover)| {

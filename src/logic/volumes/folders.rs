@@ -164,10 +164,10 @@ fn is_managed(view: &ClusterView<'_>, name: &str) -> bool {
 /// Returns true if an anonymous volume has reached a host before its replica. If it stopped being managed now, that
 /// host would set it aside, and the replica would start without it.
 pub(super) fn awaits_replica(view: &ClusterView<'_>, name: &str) -> bool {
-    let holder = view
+    let home = view
         .volume_host(name)
         .and_then(|host| Some((host, view.hosts[host].facts.anonymous_volumes.get(name)?)));
-    holder.filter(|_| is_managed(view, name)).is_some_and(|(host, volume)| {
+    home.filter(|_| is_managed(view, name)).is_some_and(|(host, volume)| {
         let mut assigned = view
             .plans
             .get(&volume.app)

@@ -101,10 +101,10 @@ pub fn images_of(view: &ClusterView<'_>, set: &SetMove) -> BTreeSet<String> {
         let groups =
             set.names().filter_map(|name| sharing(revision, name)).map(|group| group.services);
         let own = set
-            .members
+            .items
             .values()
             .filter(|_| revision.app == set.app)
-            .map(|member| member.services.clone());
+            .map(|item| item.services.clone());
         groups.chain(own).flatten().filter_map(|service| revision.deployments.get(&service))
     });
     let images = users.map(|deployment| deployment.container.exact_image(platform));

@@ -102,7 +102,7 @@ impl Survey {
 
     /// Returns the sets in which an app takes part.
     pub fn of_app<'s>(&'s self, app: &'s AppName) -> impl Iterator<Item = &'s DataSet> {
-        self.sets.iter().filter(move |set| set.members.iter().any(|member| member.app == *app))
+        self.sets.iter().filter(move |set| set.members.iter().any(|share| share.app == *app))
     }
 
     /// Returns the set with a volume or path.
@@ -121,8 +121,8 @@ impl Survey {
         clear(revision);
         let app = revision.app.clone();
         for set in self.of_app(&app) {
-            let members = || set.members.iter().filter(|member| member.app == app);
-            let is_own = |name: &String| members().any(|member| member.mounted.contains(name));
+            let members = || set.members.iter().filter(|share| share.app == app);
+            let is_own = |name: &String| members().any(|share| share.mounted.contains(name));
             let together: BTreeSet<&String> =
                 set.data.keys().filter(|name| set.is_active || is_own(name)).collect();
             let leader = Some(set.leader.clone()).filter(|leader| set.is_active && *leader != app);
@@ -154,17 +154,16 @@ impl Survey {
                 || set.apps().len() + set.down.len() > 1
                 || !set.per_host().is_empty();
             for (service, deployment) in revision.all_deployments_mut() {
-                let Some(member) = members().find(|member| member.services.contains(service))
-                else {
+                let Some(share) = members().find(|share| share.services.contains(service)) else {
                     continue;
                 };
                 let linked = together.iter().filter(|name| {
-                    !member.mounted.contains(**name)
-                        && (needs_links || member.anonymous.contains(**name))
+                    !share.mounted.contains(**name)
+                        && (needs_links || share.anonymous.contains(**name))
                 });
                 deployment.placement.linked = linked.map(|name| (*name).clone()).collect();
                 if !together.is_empty() {
-                    deployment.placement.per_host.clone_from(&member.per_host);
+                    deployment.placement.per_host.clone_from(&share.per_host);
                 }
             }
         }
@@ -197,7 +196,7 @@ impl Survey {
             .any(|rollout| matches!(rollout.stage, Stage::Rolling | Stage::RollingBack));
         let is_steady = |set: &DataSet| {
             !set.is_moving
-                && set.members.iter().all(|member| member.host == set.host)
+                && set.members.iter().all(|share| share.host == set.host)
                 && set.host.as_ref().is_none_or(|host| view.liveness(host) == Liveness::Alive)
         };
         plan.revision == *winner.id()

@@ -2,13 +2,14 @@
 //!
 //! Any host that mounts a share could run the replica, so two rules keep it on one. The planner leaves it on a dead
 //! host until it [`has_stopped`] there. And whatever a plan says, a host does not start it while another one is its
-//! [`holder`]. Stopping it on a host that is cut off is the job of `core::fence`.
+//! [`other_writer`]. Stopping it on a host that is cut off is the job of `core::fence`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY};
 use super::witness::{FAST_TAKEOVER_DELAY, RENEWAL_INTERVAL, current_report, peer_of, report_of};
+pub use crate::deprecated::shares::*;
 use crate::plan::targets::Target;
 use crate::view::ClusterView;
 use muster_model::{
@@ -68,7 +69,7 @@ impl Target<'_> {
 
 /// Like [`single_writer`], for any member of a pod. Returns `None` for runs.
 pub fn writer_of(revision: &SealedRevision, replica: &ReplicaId) -> Option<SingleWriter> {
-    let pod = revision.pod(revision.leader(&replica.service))?;
+    let pod = revision.pod(revision.main_of(&replica.service))?;
     single_writer(revision, &pod, replica.index)
 }
 
@@ -133,7 +134,11 @@ fn reporters_of_loss<'a>(
 }
 
 /// Returns a host other than `on` that has a container of a replica, or may be starting one.
-pub fn holder<'a>(view: &ClusterView<'a>, replica: &ReplicaId, on: &HostId) -> Option<&'a HostId> {
+pub fn other_writer<'a>(
+    view: &ClusterView<'a>,
+    replica: &ReplicaId,
+    on: &HostId,
+) -> Option<&'a HostId> {
     let holds = |host: &&HostId| {
         let all = view.state.facts_of(host).filter(|(key, _)| key.app() == Some(&replica.app));
         let mut statuses = all.filter_map(|(_, fact)| fact.as_replicas()).flatten();
@@ -240,7 +245,7 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
     let host = match phase {
         _ if assignment.is_over() => return None,
         _ if is_dead(host) => writer.is_movable.then_some(host)?,
-        Some(Phase::Pending) => holder(view, replica, host)?,
+        Some(Phase::Pending) => other_writer(view, replica, host)?,
         Some(_) | None => return None,
     };
     let (name, data) = (view.host_name(host), writer.data);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::handover::{Handover, handover, moved_to};
 use super::moves::{self, Move};
 use super::snapshots::sources::mounts;
+pub use crate::deprecated::uses::*;
 use crate::membership::coordinator::weight;
 use crate::placement::locate::{locations_of, sharing};
 use crate::placement::schedule::unfit;
@@ -119,7 +120,7 @@ pub fn is_current_here(view: &ClusterView<'_>, name: &str, is_on_source: bool) -
 }
 
 /// Returns the host with the current copy of a volume or folder of an app.
-pub fn holder(view: &ClusterView<'_>, app: &AppName, name: &str) -> Option<HostId> {
+pub fn host_of_data(view: &ClusterView<'_>, app: &AppName, name: &str) -> Option<HostId> {
     let moving = moves::in_progress(view).into_iter().find(|one| one.spec.name == name);
     let settled =
         || locations_of(view, app).remove(name).filter(|host| view.has_volume(host, name));

@@ -56,7 +56,7 @@ pub struct Deployment {
     /// A user's decision about the rollout of this container spec and attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<RolloutOrder>,
-    /// The leader service whose network its containers share (`network_mode: service:x`). They have the same host,
+    /// The main service whose network its containers share (`network_mode: service:x`). They have the same host,
     /// generation and number of replicas. Then it has no networks of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joins: Option<ServiceName>,

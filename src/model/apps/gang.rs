@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 /// Settings for running all replicas of a deployment together or not at all (`x-gang`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gang {
-    /// How long to wait until all members fit, in milliseconds; `None` means forever.
+    /// How long to wait until all workers fit, in milliseconds; `None` means forever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// The rendezvous port on the first member.
+    /// The rendezvous port on the first worker.
     pub port: u16,
 }
 
@@ -20,14 +20,14 @@ impl Gang {
 /// State of a gang in the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GangState {
-    /// Hash of its members' spec.
+    /// Hash of its workers' spec.
     pub spec_hash: String,
-    /// Number of members.
+    /// Number of workers.
     pub size: u32,
     /// The deployment's attempt to which this refers.
     #[serde(default)]
     pub attempt: u32,
-    /// How often it was restarted because a member failed.
+    /// How often it was restarted because a worker failed.
     #[serde(default)]
     pub failures: u32,
     /// Its stage.
@@ -41,14 +41,14 @@ pub struct GangState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GangStage {
-    /// Not running: there are not enough resources for all members, or old members have to stop first.
+    /// Not running: there are not enough resources for all workers, or old workers have to stop first.
     Waiting,
-    /// All members are assigned to hosts.
+    /// All workers are assigned to hosts.
     Running,
-    /// All members exited with code 0.
+    /// All workers exited with code 0.
     Done,
-    /// Members failed more often than allowed.
+    /// Workers failed more often than allowed.
     Failed,
-    /// There were not enough resources for all members within the timeout.
+    /// There were not enough resources for all workers within the timeout.
     TimedOut,
 }

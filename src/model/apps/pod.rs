@@ -7,34 +7,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::deployment::container_hash;
 use crate::{Deployment, Revision, ServiceName, sha256_hex};
 
-/// Services that share the network of another one, by that leader.
+/// Services that share the network of another one, by that main service.
 pub(crate) type Companions = BTreeMap<ServiceName, Vec<ServiceName>>;
 
-/// Returns the companions of each leader. Ignores services whose leader does not exist or is a companion itself.
+/// Returns the companions of each main service. Ignores services whose main service does not exist or is a companion itself.
 pub(crate) fn companions(revision: &Revision) -> Companions {
     let mut all = Companions::new();
     for (service, deployment) in &revision.deployments {
-        let leader = deployment.joins.as_ref();
-        let leads = |leader: &&ServiceName| {
-            revision.deployments.get(*leader).is_some_and(|leader| leader.joins.is_none())
+        let main = deployment.joins.as_ref();
+        let leads = |main: &&ServiceName| {
+            revision.deployments.get(*main).is_some_and(|main| main.joins.is_none())
         };
-        if let Some(leader) = leader.filter(leads) {
-            all.entry(leader.clone()).or_default().push(service.clone());
+        if let Some(main) = main.filter(leads) {
+            all.entry(main.clone()).or_default().push(service.clone());
         }
     }
     all
 }
 
-/// Combines a leader with its companions for placement: all their mounts, reservations and requirements.
+/// Combines a main service with its companions for placement: all their mounts, reservations and requirements.
 pub(crate) fn merge_pod<'a>(
     revision: &Revision,
-    leader: &'a Deployment,
+    main: &'a Deployment,
     companions: &[ServiceName],
 ) -> Cow<'a, Deployment> {
     if companions.is_empty() {
-        return Cow::Borrowed(leader);
+        return Cow::Borrowed(main);
     }
-    let mut whole = leader.clone();
+    let mut whole = main.clone();
     for deployment in companions.iter().filter_map(|service| revision.deployments.get(service)) {
         whole.container.mounts.extend(deployment.mounts().cloned());
         let templates = &mut whole.container.templates;
@@ -71,7 +71,7 @@ pub(crate) fn merge_pod<'a>(
     Cow::Owned(whole)
 }
 
-/// Returns `Deployment::container_hash` for every deployment and job. All members of a pod have the same hash, so that
+/// Returns `Deployment::container_hash` for every deployment and job. All services of a pod have the same hash, so that
 /// a change of one replaces all.
 pub(crate) fn container_hashes(
     revision: &Revision,
@@ -81,19 +81,20 @@ pub(crate) fn container_hashes(
     let deployments = revision.all_deployments();
     let mut hashes: BTreeMap<ServiceName, String> =
         deployments.map(|(name, deployment)| (name.clone(), own(name, deployment))).collect();
-    for (leader, companions) in companions {
-        let members = || std::iter::once(leader).chain(companions);
-        let lines = members().map(|member| format!("{member} {}\n", hashes[member]));
+    for (main, companions) in companions {
+        let pod_services = || std::iter::once(main).chain(companions);
+        let lines =
+            pod_services().map(|pod_service| format!("{pod_service} {}\n", hashes[pod_service]));
         let hash = sha256_hex(lines.collect::<String>().as_bytes());
-        let all: Vec<ServiceName> = members().cloned().collect();
-        hashes.extend(all.into_iter().map(|member| (member, hash.clone())));
+        let all: Vec<ServiceName> = pod_services().cloned().collect();
+        hashes.extend(all.into_iter().map(|pod_service| (pod_service, hash.clone())));
     }
     hashes
 }
 
 impl Revision {
     /// Returns the devices of one service from those assigned to the whole pod, which are sorted by the requests of the
-    /// leader and then of its companions. Returns `None` if their number does not match.
+    /// main service and then of its companions. Returns `None` if their number does not match.
     pub fn own_devices<'d>(
         &self,
         service: &ServiceName,
@@ -104,11 +105,12 @@ impl Revision {
             let deployment = self.deployments.get(service);
             deployment.map_or(0, |deployment| deployment.container.device_requests.len())
         };
-        let leader = self.deployments.get(service).and_then(|own| own.joins.as_ref());
-        let leader = leader.filter(|_| companions.contains(service)).unwrap_or(service);
-        let members = || std::iter::once(leader).chain(companions);
-        let all: usize = members().map(requests).sum();
-        let before: usize = members().take_while(|member| *member != service).map(requests).sum();
+        let main = self.deployments.get(service).and_then(|own| own.joins.as_ref());
+        let main = main.filter(|_| companions.contains(service)).unwrap_or(service);
+        let pod_services = || std::iter::once(main).chain(companions);
+        let all: usize = pod_services().map(requests).sum();
+        let before: usize =
+            pod_services().take_while(|pod_service| *pod_service != service).map(requests).sum();
         (granted.len() == all).then(|| &granted[before..before + requests(service)])
     }
 
@@ -127,8 +129,8 @@ mod tests {
     use crate::testing::{bind, deployment, revision};
     use crate::{Constraint, DeviceRequest, DeviceShare, SealedRevision};
 
-    fn joining(leader: &str) -> Deployment {
-        let joins = Some(ServiceName::from(leader));
+    fn joining(main: &str) -> Deployment {
+        let joins = Some(ServiceName::from(main));
         Deployment { joins, networks: BTreeMap::new(), ..deployment("app", 1) }
     }
 
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn changing_one_member_changes_all_hashes() {
+    fn changing_one_service_changes_all_hashes() {
         let (vpn, app) = (ServiceName::from("vpn"), ServiceName::from("app"));
         let before = sealed(joining("vpn"));
         assert_eq!(before.companions(&vpn), std::slice::from_ref(&app));
@@ -154,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_chained_leader_is_ignored() {
+    fn missing_or_chained_main_is_ignored() {
         let lost = sealed(joining("gone"));
         assert!(lost.companions(&ServiceName::from("gone")).is_empty());
         let mut chain = revision(1, &[("vpn", joining("app")), ("app", joining("vpn"))]);
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_devices_are_split_among_members() {
+    fn pod_devices_are_split_among_services() {
         let gpu = |n| DeviceRequest {
             share: DeviceShare::Count(n),
             capabilities: BTreeSet::new(),
@@ -186,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_placement_combines_member_requirements() {
+    fn pod_placement_combines_service_requirements() {
         let mut app = joining("vpn");
         app.container.mounts = vec![bind("/srv")];
         app.container.resources.memory_reserved = 100;

@@ -34,8 +34,8 @@ impl SealedRevision {
         deployment: &Deployment,
         host: Option<(&HostId, &HostFacts)>,
     ) -> Option<TemplateValues> {
-        // The planner knows the volumes of a pod by the names that they have for its leader.
-        let pod = self.pod(self.leader(&replica.service));
+        // The planner knows the volumes of a pod by the names that they have for its main service.
+        let pod = self.pod(self.main_of(&replica.service));
         let named = pod.as_deref().unwrap_or(deployment);
         named.template_values(&replica.app, replica.index, host)
     }

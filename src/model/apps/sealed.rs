@@ -77,7 +77,7 @@ impl Text {
 #[derive(Debug)]
 struct Content {
     revision: Revision,
-    /// Companions of each leader.
+    /// Companions of each main service.
     companions: Companions,
 }
 
@@ -258,7 +258,7 @@ impl SealedRevision {
     }
 
     /// Returns the [`Deployment::container_hash`] of a deployment, as computed by the version that created the
-    /// revision. All members of a pod have the same hash, which covers all of them.
+    /// revision. All services of a pod have the same hash, which covers all of them.
     pub fn container_hash(&self, service: &ServiceName) -> Option<&String> {
         self.0.container_hashes.get(service)
     }
@@ -269,16 +269,16 @@ impl SealedRevision {
     }
 
     /// Returns the service whose network a service's containers share, or the service itself.
-    pub fn leader<'a>(&'a self, service: &'a ServiceName) -> &'a ServiceName {
+    pub fn main_of<'a>(&'a self, service: &'a ServiceName) -> &'a ServiceName {
         let joined = self.deployments.get(service).and_then(|own| own.joins.as_ref());
-        joined.filter(|leader| self.content().companions.contains_key(*leader)).unwrap_or(service)
+        joined.filter(|main| self.content().companions.contains_key(*main)).unwrap_or(service)
     }
 
     /// Returns a deployment combined with its companions for placement: all their mounts, reservations and
     /// requirements.
     pub fn pod(&self, service: &ServiceName) -> Option<Cow<'_, Deployment>> {
-        let leader = self.deployments.get(service)?;
-        Some(merge_pod(self, leader, self.companions(service)))
+        let main = self.deployments.get(service)?;
+        Some(merge_pod(self, main, self.companions(service)))
     }
 }
 

@@ -51,25 +51,25 @@ pub enum Waiting {
         /// Number of the other run.
         run: u32,
     },
-    /// There are not enough resources for all members of the gang at the same time.
+    /// There are not enough resources for all workers of the gang at the same time.
     Gang {
-        /// Number of members that would fit.
+        /// Number of workers that would fit.
         fit: u32,
-        /// Total number of members.
+        /// Total number of workers.
         of: u32,
-        /// Number of hosts that each filter rejected for the next member.
+        /// Number of hosts that each filter rejected for the next worker.
         rejected: BTreeMap<Filter, u32>,
     },
-    /// There were not enough resources for all members of the gang within the timeout.
+    /// There were not enough resources for all workers of the gang within the timeout.
     GangTimedOut {
         /// The timeout in seconds.
         seconds: u64,
     },
-    /// The gang restarts once all of its old members have stopped.
+    /// The gang restarts once all of its old workers have stopped.
     GangLeaves,
-    /// Members of the gang failed more often than allowed.
+    /// Workers of the gang failed more often than allowed.
     GangFailed {
-        /// The last failed member and the reason.
+        /// The last failed worker and the reason.
         reason: String,
     },
     /// More than half of all hosts died at once, and the others take over their replicas gradually.

@@ -76,13 +76,13 @@ pub struct HostDevice {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
     /// How a container gets access to it.
-    pub by: Handover,
+    pub by: DeviceAccess,
 }
 
 /// How a container gets access to a device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Handover {
+pub enum DeviceAccess {
     /// Through Docker's device driver with this name, by id.
     Driver(String),
     /// Through the Container Device Interface, by this name.
@@ -145,8 +145,8 @@ impl HostDevice {
 
     fn cdi_name(&self) -> Option<&str> {
         match &self.by {
-            Handover::Cdi(name) => Some(name),
-            Handover::Driver(_) | Handover::Nodes { .. } => None,
+            DeviceAccess::Cdi(name) => Some(name),
+            DeviceAccess::Driver(_) | DeviceAccess::Nodes { .. } => None,
         }
     }
 

@@ -14,7 +14,7 @@ fn exceeded(n_services: usize, change: impl Fn(&mut Deployment)) -> Option<Limit
 }
 
 #[test]
-fn replica_limit_counts_services_hosts_and_pod_members() {
+fn replica_limit_counts_services_hosts_and_pod_services() {
     let count =
         |count| move |deployment: &mut Deployment| deployment.replicas = Replicas::Count(count);
     assert_eq!(exceeded(4, count(10_000)), None);
@@ -106,7 +106,7 @@ fn small_settings_that_cost_much_work_are_limited() {
     let templates = json!({"service": "web"});
     let filled = |text: &str| json!({"image": "web", "templates": templates, "hostname": text});
     let aliases = |n| json!({"default": {"aliases": vec!["a"; n]}});
-    let on_leader = json!({"leader": {"condition": "started", "required": true}});
+    let on_main = json!({"leader": {"condition": "started", "required": true}});
     let long_rule = Route {
         rule: Some(ProxyRule {
             matcher: Some(Matcher::PathRegex("a".repeat(1 << 20))),
@@ -123,8 +123,8 @@ fn small_settings_that_cost_much_work_are_limited() {
         (1, 1, "networks", aliases(1_001), Some(Limit::List)),
         (1, 250, "networks", aliases(1_000), None),
         (1, 251, "networks", aliases(1_000), Some(Limit::Aliases)),
-        (99, 1, "depends_on", on_leader.clone(), None),
-        (100, 1, "depends_on", on_leader, Some(Limit::Dependencies)),
+        (99, 1, "depends_on", on_main.clone(), None),
+        (100, 1, "depends_on", on_main, Some(Limit::Dependencies)),
         (256, 1, "joins", json!("s0"), None),
         (257, 1, "joins", json!("s0"), Some(Limit::Companions)),
         (4, 10_000, "container", filled("{{.Task.Slot}}"), None),

@@ -70,8 +70,8 @@ impl Work {
             let Some(other) = revision.deployment(name) else { continue };
             let n_other = n_replicas(revision, other, n_hosts);
             // Each replica of a companion checks the services outside its pod for itself.
-            let leader = other.joins.as_ref().unwrap_or(name);
-            let is_repeated = deployment.joins.as_ref().is_some_and(|own| own != leader);
+            let main = other.joins.as_ref().unwrap_or(name);
+            let is_repeated = deployment.joins.as_ref().is_some_and(|own| own != main);
             self.dependencies += if is_repeated { n_own * n_other } else { n_own + n_other };
             Limit::Dependencies.check(self.dependencies, DEPENDENCIES_MAX)?;
         }

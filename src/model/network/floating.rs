@@ -95,9 +95,9 @@ pub enum FloatingLink {
     Reserved(String),
 }
 
-/// The packet filter rules of a host during a handover.
+/// The packet filter rules of a host while the address changes its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct HandoverRules {
+pub struct DrainRules {
     /// The previous holder, which gets the packets of TCP connections that this host does not know.
     pub forward_to: Option<IpAddr>,
     /// Whether the host hides the address from its neighbours.
@@ -116,7 +116,7 @@ pub struct FloatingObservation {
     /// MAC address of another machine that has claimed it since the last observation.
     pub claimed_by: Option<String>,
     /// The rules in the kernel.
-    pub rules: HandoverRules,
+    pub rules: DrainRules,
     /// Whether it is hidden, and its last TCP connection has ended.
     pub is_drained: bool,
     /// The result of the user's program, if it has exited since the last observation.
@@ -129,7 +129,7 @@ pub struct FloatingActions {
     /// How long the kernel keeps it without a renewal; `None` removes it.
     pub lease: Option<Duration>,
     /// The desired rules.
-    pub rules: HandoverRules,
+    pub rules: DrainRules,
     /// Whether to ask if another machine has it.
     pub probe: bool,
     /// Whether to tell the neighbours that it is here.

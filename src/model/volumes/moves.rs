@@ -28,7 +28,8 @@ pub struct SetMove {
     /// The target.
     pub to: HostId,
     /// The volumes and folders.
-    pub members: BTreeMap<DataId, MovedData>,
+    #[serde(rename = "members")]
+    pub items: BTreeMap<DataId, MovedData>,
     /// The revision of each app that used the data when the move began. A newer one may need other data with it.
     pub revisions: BTreeMap<AppName, RevisionId>,
     /// Number of the last takeover before the move. A later one supersedes the move.
@@ -75,17 +76,17 @@ impl HostMoves {
 
     /// Returns the state of this host's files. A target has none before its first copy is complete.
     pub fn role(&self, set: &SetMove) -> Option<Role> {
-        Some(self.ledger.holding(*set.members.keys().next()?)?.role)
+        Some(self.ledger.holding(*set.items.keys().next()?)?.role)
     }
 }
 
 impl SetMove {
-    /// Returns the Docker names and paths of the members.
+    /// Returns the Docker names and paths of the items.
     pub fn names(&self) -> impl Iterator<Item = &String> {
-        self.members.values().map(|member| &member.spec.name)
+        self.items.values().map(|item| &item.spec.name)
     }
 
-    /// Returns true if a volume or folder is a member.
+    /// Returns true if a volume or folder is an item.
     pub fn has(&self, name: &str) -> bool {
         self.names().any(|own| own == name)
     }

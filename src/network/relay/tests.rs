@@ -162,8 +162,10 @@ fn port_in_use_is_reported_and_skipped() {
     let _inside = host.runtime.enter();
     let items = BTreeSet::from([published("::1", Protocol::Tcp, port, &[endpoint("a")])]);
     let problems = relays.ensure(&items);
-    let [NetworkError::Taken { holder, .. }] = problems.as_slice() else { panic!("{problems:?}") };
-    assert!(holder.ends_with(&format!("(process {})", std::process::id())), "{holder}");
+    let [NetworkError::Taken { occupant, .. }] = problems.as_slice() else {
+        panic!("{problems:?}")
+    };
+    assert!(occupant.ends_with(&format!("(process {})", std::process::id())), "{occupant}");
     drop(other);
     assert!(relays.ensure(&items).is_empty());
     assert_eq!(read_response(connect(port).unwrap()).unwrap(), "a!");

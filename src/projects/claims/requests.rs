@@ -61,13 +61,13 @@ fn network_access_claims(
     let servers = deployment.name_servers.iter().filter(|server| is_host_only(**server));
     let servers =
         servers.map(|server| format!("the DNS server `{server}`, which only hosts can reach"));
-    let leader = match &deployment.joins {
-        Some(leader) => {
-            revision.deployments.get(leader).filter(|deployment| deployment.joins.is_none())
+    let main = match &deployment.joins {
+        Some(main) => {
+            revision.deployments.get(main).filter(|deployment| deployment.joins.is_none())
         }
         None => Some(deployment),
     };
-    let mode = leader.and_then(|leader| leader.container.network_mode.as_deref());
+    let mode = main.and_then(|main| main.container.network_mode.as_deref());
     let Checks { ready, live } = &deployment.checks;
     let is_probed = ready.iter().chain(live).any(|check| match check.ask {
         ProbeAction::Http { .. } | ProbeAction::Tcp { .. } => true,
@@ -84,7 +84,7 @@ fn network_access_claims(
         Some("none") => is_probed.then_some("health checks without a network"),
         Some(_) => None,
         // Docker would attach it to its default bridge.
-        None => leader
+        None => main
             .is_none_or(|deployment| deployment.networks.is_empty())
             .then_some("Docker's own network"),
     };

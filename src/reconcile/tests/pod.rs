@@ -12,7 +12,7 @@ fn setup() -> Harness {
     bench
 }
 
-fn leader(state: ContainerState, started: i64) -> Container {
+fn main_container(state: ContainerState, started: i64) -> Container {
     Container { started, ..container(1, 1, state) }
 }
 
@@ -32,58 +32,67 @@ fn summarize(operations: &[(OperationId, Operation)]) -> Vec<String> {
 }
 
 #[test]
-fn companion_is_created_once_its_leader_runs() {
+fn companion_is_created_once_its_main_runs() {
     let mut bench = setup();
     let first = bench.observe(&[]);
     assert_eq!(summarize(&first), ["run web"]);
     let reason = bench.statuses().into_iter().find(|s| s.replica.service.as_str() == "app");
     let reason = reason.and_then(|status| status.reason);
     assert_eq!(reason.as_deref(), Some("waiting for `web`, whose network it shares"));
-    assert_eq!(summarize(&bench.observe(&[leader(ContainerState::Created, 0)])), NOTHING);
+    assert_eq!(summarize(&bench.observe(&[main_container(ContainerState::Created, 0)])), NOTHING);
     bench.finish(first[0].0, Ok(()));
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5)])), ["run app"]);
+    assert_eq!(summarize(&bench.observe(&[main_container(RUNNING, 5)])), ["run app"]);
 }
 
 #[test]
-fn companion_restarts_after_its_leader() {
+fn companion_restarts_after_its_main() {
     let mut bench = setup();
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)])), NOTHING);
-    let again = bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)]);
+    assert_eq!(
+        summarize(&bench.observe(&[main_container(RUNNING, 5), companion(RUNNING, 6)])),
+        NOTHING
+    );
+    let again = bench.observe(&[main_container(RUNNING, 7), companion(RUNNING, 6)]);
     assert_eq!(summarize(&again), ["restart app"]);
     bench.finish(again[0].0, Ok(()));
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 8)])), NOTHING);
+    assert_eq!(
+        summarize(&bench.observe(&[main_container(RUNNING, 7), companion(RUNNING, 8)])),
+        NOTHING
+    );
 }
 
 #[test]
-fn exited_companion_waits_for_its_exited_leader() {
+fn exited_companion_waits_for_its_exited_main() {
     let mut bench = setup();
-    bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)]);
-    let exited = [leader(EXITED, 5), companion(EXITED, 6)];
+    bench.observe(&[main_container(RUNNING, 5), companion(RUNNING, 6)]);
+    let exited = [main_container(EXITED, 5), companion(EXITED, 6)];
     bench.observe(&exited);
     bench.wait(5_000);
     let first = bench.step();
-    assert_eq!(summarize(&first), ["start c1.1"], "the leader alone");
+    assert_eq!(summarize(&first), ["start c1.1"], "the main container alone");
     bench.finish(first[0].0, Ok(()));
     assert_eq!(
-        summarize(&bench.observe(&[leader(RUNNING, 7), companion(EXITED, 6)])),
+        summarize(&bench.observe(&[main_container(RUNNING, 7), companion(EXITED, 6)])),
         ["start app"]
     );
 }
 
 #[test]
-fn companion_is_replaced_with_its_leader() {
+fn companion_is_replaced_with_its_main() {
     let mut bench = setup();
     let joined = |id: &str| Container { joins: Some(id.to_owned()), ..companion(RUNNING, 6) };
     for name in ["c1.1", "shop-web-1"] {
-        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(name)])), NOTHING);
+        assert_eq!(summarize(&bench.observe(&[main_container(RUNNING, 5), joined(name)])), NOTHING);
     }
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), joined("gone")])), ["remove app"]);
+    assert_eq!(
+        summarize(&bench.observe(&[main_container(RUNNING, 7), joined("gone")])),
+        ["remove app"]
+    );
 }
 
 #[test]
-fn companion_joins_its_leaders_network() {
+fn companion_joins_its_mains_network() {
     let mut bench = setup();
-    let run = bench.observe(&[leader(RUNNING, 5)]);
+    let run = bench.observe(&[main_container(RUNNING, 5)]);
     let [(_, Operation::Run(run))] = run.as_slice() else { panic!("{run:?}") };
     assert_eq!(
         (run.joins.as_deref(), run.usual_name.as_deref()),
@@ -92,9 +101,12 @@ fn companion_joins_its_leaders_network() {
 }
 
 #[test]
-fn one_shot_companion_does_not_rerun_with_its_leader() {
+fn one_shot_companion_does_not_rerun_with_its_main() {
     let mut bench = setup();
     let companion_spec = bench.companion.as_mut().expect("there is one");
     companion_spec.restart = RestartPolicy::Never;
-    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)])), NOTHING);
+    assert_eq!(
+        summarize(&bench.observe(&[main_container(RUNNING, 7), companion(RUNNING, 6)])),
+        NOTHING
+    );
 }

@@ -1,4 +1,4 @@
-//! Reads the holder from a certificate. Does not verify the certificate.
+//! Reads the bearer from a certificate. Does not verify the certificate.
 
 use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
@@ -9,7 +9,7 @@ use x509_parser::x509::AttributeTypeAndValue;
 use crate::subject::{NAME_OID, ROLE_MEMBER, host_id_from_spki, unit_of};
 use muster_model::{HostId, Role};
 
-/// The holder of a certificate.
+/// The bearer of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bearer {
     /// Id derived from the key.
@@ -20,7 +20,7 @@ pub(crate) struct Bearer {
     pub(crate) role: BearerRole,
 }
 
-/// Role of a certificate holder.
+/// Role of a certificate bearer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum BearerRole {
     /// A host.
@@ -48,7 +48,7 @@ pub(crate) fn host_of(certificate: &CertificateDer<'_>) -> Result<HostId, Error>
     Ok(host_id_from_spki(&parsed.subject_public_key_info()))
 }
 
-/// Returns the holder of a certificate. The subject must contain the holder's id, a known role, and the `cluster` if
+/// Returns the bearer of a certificate. The subject must contain the bearer's id, a known role, and the `cluster` if
 /// given.
 pub(crate) fn bearer_of(
     certificate: &CertificateDer<'_>,

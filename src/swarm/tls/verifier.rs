@@ -153,7 +153,7 @@ impl MemberVerifier {
         Ok(UnixTime::since_unix_epoch(Duration::from_secs(begins)))
     }
 
-    /// Checks what the signature does not prove: that the holder belongs to this cluster and was not removed.
+    /// Checks what the signature does not prove: that the bearer belongs to this cluster and was not removed.
     fn check_membership(
         &self,
         certificate: &CertificateDer<'_>,

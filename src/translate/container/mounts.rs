@@ -204,7 +204,7 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
             MountSource::Tmpfs { .. } | MountSource::Anonymous => {}
         }
     }
-    let spread = spread(pods::leader_or_self(scope.project, scope.key, scope.service));
+    let spread = spread(pods::main_or_self(scope.project, scope.key, scope.service));
     if !binds.is_empty() {
         let paths = binds.iter().map(|(path, _)| scope.relative_path(path)).collect::<Vec<_>>();
         let may_be_read = binds

@@ -212,10 +212,10 @@ pub(crate) fn convert(
 
 /// Refuses rules that contradict other keys.
 fn check(scope: &mut Scope<'_>, rules: &Autoscale, resources: &Resources) {
-    if let Some(leader) = pods::leader(scope.project, scope.key) {
+    if let Some(main) = pods::main_of(scope.project, scope.key) {
         let reason =
-            format!("it shares the network of `{leader}`, and so has the same number of replicas");
-        scope.refused(KEY, reason, &format!("set it on `{leader}`"));
+            format!("it shares the network of `{main}`, and so has the same number of replicas");
+        scope.refused(KEY, reason, &format!("set it on `{main}`"));
     }
     let deploy = scope.service.deploy.as_ref();
     let mode = deploy.and_then(|deploy| deploy.mode.as_deref()).unwrap_or("replicated");

@@ -157,8 +157,8 @@ fn unreachable_address(
 
 /// Returns true if a service is on a network, either itself or through `network_mode: service:x`.
 fn is_on_network(project: &Project, service: &Service, network: &str) -> bool {
-    let leader = service.network_mode.as_deref().and_then(|mode| mode.strip_prefix("service:"));
-    let led_by = leader.and_then(|leader| project.services.get(leader));
+    let main = service.network_mode.as_deref().and_then(|mode| mode.strip_prefix("service:"));
+    let led_by = main.and_then(|main| project.services.get(main));
     led_by.unwrap_or(service).networks.contains_key(network)
 }
 

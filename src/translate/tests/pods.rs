@@ -16,7 +16,7 @@ fn verdicts(translation: &Translation) -> Vec<String> {
 }
 
 #[test]
-fn pod_member_inherits_network_and_replica_count() {
+fn pod_service_inherits_network_and_replica_count() {
     let translation = translated(json!({
         "vpn": {"image": "vpn", "deploy": {"replicas": 2}, "ports": [{"target": 80, "published": "80"}]},
         "app": {"image": "app", "network_mode": "service:vpn", "hostname": "app"},

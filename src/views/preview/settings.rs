@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use super::causes::name_changed;
 use super::change_without_host;
 use crate::history::setting;
-use crate::ingress::configured;
 use muster_api::{Action, Change};
-use muster_logic::revisions::compare::differences;
+use muster_logic::revisions::compare::{configured, differences};
 use muster_model::{PublishedPort, Revision, SealedRevision, ServiceName};
 
 /// Returns added, removed and changed jobs.

@@ -26,9 +26,9 @@ fn left_out(view: &ClusterView<'_>, set: &DataSet) -> Vec<DatabaseSync> {
         (None, _) => "its data is excluded from standby copies".to_owned(),
     };
     let members = set.members.iter().filter_map(|it| Some((it, view.state.winner(&it.app)?)));
-    let services = members.flat_map(|(member, revision)| {
+    let services = members.flat_map(|(share, revision)| {
         let is_postgres = |name: &&_| revision.deployments.get(*name).is_some_and(mounts_postgres);
-        member.services.iter().filter(is_postgres).map(|service| (&member.app, service))
+        share.services.iter().filter(is_postgres).map(|service| (&share.app, service))
     });
     let declined = services.map(|(app, service)| DatabaseSync {
         app: app.clone(),

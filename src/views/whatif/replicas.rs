@@ -65,15 +65,14 @@ fn fenced(outage: &Outage<'_>, one: &Assignment) -> Option<Impact> {
 
 fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
     let Outage { host, revision, before, after, .. } = *outage;
-    let leader =
-        ReplicaId { service: revision.leader(&replica.service).clone(), ..replica.clone() };
+    let main = ReplicaId { service: revision.main_of(&replica.service).clone(), ..replica.clone() };
     let deployment =
-        revision.deployments.get(&leader.service).filter(|_| before.run(replica).is_none());
+        revision.deployments.get(&main.service).filter(|_| before.run(replica).is_none());
     let Some(deployment) = deployment else {
         return minor(ImpactKind::Stop, replica, "it is interrupted");
     };
     if deployment.replicas == Replicas::Global {
-        if after.of_service(&leader.service).iter().any(|other| other.host != *host) {
+        if after.of_service(&main.service).iter().any(|other| other.host != *host) {
             return minor(ImpactKind::Stop, replica, "its service keeps running on other hosts");
         }
         return severe(
@@ -83,11 +82,11 @@ fn impact(outage: &Outage<'_>, replica: &ReplicaId) -> Impact {
             "add or activate a host that can run it",
         );
     }
-    // The planner only assigns a sidecar once its leader runs.
-    if let Some(next) = after.of_replica(&leader).iter().find(|next| next.host != *host) {
+    // The planner only assigns a sidecar once its main service runs.
+    if let Some(next) = after.of_replica(&main).iter().find(|next| next.host != *host) {
         return moved(outage, &Assignment { replica: replica.clone(), ..next.clone() });
     }
-    match after.waiting.get(&leader.to_string()) {
+    match after.waiting.get(&main.to_string()) {
         Some(Waiting::DataOnDeadHost { data, .. }) => {
             let detail = format!("it needs `{data}`{}", dependents(outage, replica));
             severe(ImpactKind::Wait, replica, detail, data_remedy(outage, replica, data))
@@ -125,7 +124,7 @@ fn moved(outage: &Outage<'_>, next: &Assignment) -> Impact {
     let is_fenced = writer_of(outage.revision, replica).is_some()
         || groups(outage.revision)
             .iter()
-            .any(|group| group.services.contains(outage.revision.leader(&replica.service)));
+            .any(|group| group.services.contains(outage.revision.main_of(&replica.service)));
     let delay = if is_fenced {
         format!(", after {} s", takeover_delay(outage.view, outage.host).as_secs())
     } else {

@@ -92,7 +92,7 @@ fn second_failure_stops_writers_or_takes_the_last_copy() {
 }
 
 #[test]
-fn sidecar_moves_with_its_leader() {
+fn sidecar_moves_with_its_main() {
     let mut sidecar = deployment("sidecar", 2);
     sidecar.joins = Some("web".into());
     sidecar.depends_on.insert("web".into(), dependency(Condition::Started));

@@ -43,7 +43,7 @@ volumes: { data: {} }
 const HOSTS: [&str; 2] = ["h1", "h2"];
 const NOTES: &str = "notes.home.arpa";
 const STATUS: &str = "status.home.arpa";
-const HANDOVER: [&str; 3] = ["ingress", "serve", "app"];
+const SERVE: [&str; 3] = ["ingress", "serve", "app"];
 
 fn status(cluster: &Cluster, host: &str, site: &str) -> String {
     let (url, header) = (format!("http://{}/", cluster.address(host)), format!("Host: {site}"));
@@ -83,7 +83,7 @@ fn check_closed(cluster: &Cluster) {
 }
 
 #[test]
-fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
+fn removing_a_proxy_publishes_nothing_until_its_sites_are_served() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
     let (proxy, app) = (cluster.compose("proxy", PROXY), cluster.compose("app", APP));
     let run = |folder: &PathBuf, arguments: &[&str]| cluster.muster_in("h1", folder, arguments);
@@ -91,13 +91,13 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
     run(&proxy, &["up"]).success();
     run(&app, &["up"]).success();
     await_status(&cluster, &HOSTS, NOTES, "401");
-    run(&app, &HANDOVER).assert_exit(1, "`proxy` publishes");
+    run(&app, &SERVE).assert_exit(1, "`proxy` publishes");
     run(&proxy, &["down"]).success();
     check_withheld(&cluster, &HOSTS);
     run(&app, &["up"]).assert_exit(0, "`muster ingress serve app`");
     let containers = || HOSTS.map(|host| cluster.containers(host, "notes"));
     let before = containers();
-    run(&app, &HANDOVER).success();
+    run(&app, &SERVE).success();
     await_status(&cluster, &HOSTS, NOTES, "200");
     assert_eq!(containers(), before);
 
@@ -120,16 +120,16 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
     cluster.await_settled("h2", "app");
     check_withheld(&cluster, &["h2"]);
 
-    run(&app, &HANDOVER).assert_exit(1, "on `h1`");
+    run(&app, &SERVE).assert_exit(1, "on `h1`");
     await_status(&cluster, &["h2"], NOTES, "200");
     cluster.docker("h1", &["rm", "-f", "own"]);
     check_withheld(&cluster, &["h1"]);
-    run(&app, &HANDOVER).success();
+    run(&app, &SERVE).success();
     await_status(&cluster, &HOSTS, NOTES, "200");
 }
 
 #[test]
-fn sites_can_be_handed_over_as_soon_as_their_proxy_has_stopped() {
+fn sites_can_be_served_as_soon_as_their_proxy_has_stopped() {
     let cluster = Cluster::with_images(1, &["busybox:1"]);
     let line = "docker run -d --name own -p 80:80 busybox:1 httpd -f && MUSTER up --no-monitor && \
                 docker rm -f own && MUSTER ingress serve app";

@@ -1,4 +1,4 @@
-//! Gangs: all members run, or none, whatever happens to hosts and members.
+//! Gangs: all workers run, or none, whatever happens to hosts and workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,14 +33,14 @@ fn stage(world: &World) -> Option<GangStage> {
     world.plan()?.gangs.get(&train()).map(|gang| gang.stage)
 }
 
-/// Each plan has all members of one attempt, or none. Attempts never overlap unless there is a partition.
+/// Each plan has all workers of one attempt, or none. Attempts never overlap unless there is a partition.
 fn check_gang(world: &mut World, size: usize) {
     for core in world.cores() {
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let is_open = plan.gangs.get(&train()).is_some_and(|gang| gang.stage == GangStage::Running);
-        let members: Vec<_> =
+        let workers: Vec<_> =
             plan.assignments.iter().filter(|a| a.replica.service == train()).collect();
-        assert!(!is_open || members.len() == size, "{} of {size}: {plan:?}", members.len());
+        assert!(!is_open || workers.len() == size, "{} of {size}: {plan:?}", workers.len());
     }
     if world.fault_counts.partitions > 0 {
         return;
@@ -74,7 +74,7 @@ fn watch(run: &mut Run, size: usize, time: Duration) {
     }
 }
 
-/// Members' hosts die and return. The whole gang restarts elsewhere and completes.
+/// Workers' hosts die and return. The whole gang restarts elsewhere and completes.
 pub(crate) fn hosts_die(run: &mut Run) {
     let size = 2 + run.rng.below(3) as usize;
     run.up(&with_gang("app:1", size as u32, None), "up");
@@ -97,8 +97,8 @@ pub(crate) fn hosts_die(run: &mut Run) {
     run.world.fault_counts.gangs += 1;
 }
 
-/// Members fail, and the whole gang restarts up to its limit.
-pub(crate) fn members_fail(run: &mut Run) {
+/// Workers fail, and the whole gang restarts up to its limit.
+pub(crate) fn workers_fail(run: &mut Run) {
     let size = 2 + run.rng.below(3) as usize;
     let restarts = run.rng.below(3) as u32;
     run.up(&with_gang("crash:1", size as u32, Some(restarts)), "up");

@@ -38,10 +38,9 @@ fn check_colocated(run: &Run) {
     for host in &run.world.hosts {
         let containers = host.engine.truth(now);
         for own in containers.iter().filter(|c| c.replica.service.as_str() == "beside") {
-            let leader = ReplicaId { service: "web".into(), ..own.replica.clone() };
-            let is_it = |c: &&muster_model::Container| {
-                c.replica == leader && c.generation == own.generation
-            };
+            let main = ReplicaId { service: "web".into(), ..own.replica.clone() };
+            let is_it =
+                |c: &&muster_model::Container| c.replica == main && c.generation == own.generation;
             let joined = containers.iter().find(is_it);
             let joined = joined.unwrap_or_else(|| panic!("alone: {}", run.describe()));
             assert!(own.started >= joined.started, "left behind: {}", run.describe());

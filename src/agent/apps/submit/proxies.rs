@@ -1,5 +1,5 @@
 //! Detects reverse proxies that have only just started or stopped. The first plan of an app with labels, and that of a
-//! handover, decide whether the ingress serves them, so they cannot rely on the periodic reports of the hosts.
+//! run of `ingress serve`, decide whether the ingress serves them, so they cannot rely on the periodic reports of the hosts.
 
 use std::time::Duration;
 
@@ -29,10 +29,9 @@ impl Agent {
         if !runs_labels(revision) {
             return Ok(());
         }
-        let (app, is_handover) =
-            (revision.app.clone(), revision.origin.kind() == CommandKind::Serve);
+        let (app, is_serve) = (revision.app.clone(), revision.origin.kind() == CommandKind::Serve);
         let hosts = cluster.core.query(move |core| match core.state().winner(&app) {
-            Some(current) if runs_labels(current) && !is_handover => Vec::new(),
+            Some(current) if runs_labels(current) && !is_serve => Vec::new(),
             Some(_) | None => live_members(core),
         });
         let has_proxy = async |host: HostId| {

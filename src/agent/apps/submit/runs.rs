@@ -90,8 +90,8 @@ pub(crate) fn check_extras(core: &Core, extras: &Extras) -> Result<(), ApiError>
         let mut runs = plan.runs.iter().flat_map(|(service, runs)| {
             runs.runs.iter().map(move |(number, run)| (service, number, run))
         });
-        let holder = runs.find(|(_, _, run)| run.variant.extras.name.as_ref() == Some(name));
-        if let Some((service, number, _)) = holder {
+        let occupant = runs.find(|(_, _, run)| run.variant.extras.name.as_ref() == Some(name));
+        if let Some((service, number, _)) = occupant {
             let message =
                 format!("container name `{name}` is already in use by `{service}/{number}`");
             let hint = format!("remove it with `muster job rm {service} {number}`, or use `--rm`");

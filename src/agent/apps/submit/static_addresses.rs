@@ -18,7 +18,7 @@ pub(super) fn check(core: &Core, revision: &Revision) -> Vec<Refusal> {
             true => {
                 format!("in the pool `{pool}`, from which the cluster assigns addresses itself")
             }
-            false => match holder(core, revision, network, fixed) {
+            false => match occupant(core, revision, network, fixed) {
                 Some(other) => format!("already used by `{other}` on the same network"),
                 None => continue,
             },
@@ -40,7 +40,7 @@ fn all(revision: &Revision) -> impl Iterator<Item = StaticAddress<'_>> {
 }
 
 /// Returns the service of another app that has the address on the same network, as `APP/SERVICE`.
-fn holder(
+fn occupant(
     core: &Core,
     revision: &Revision,
     network: &NetworkName,

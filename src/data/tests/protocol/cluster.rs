@@ -16,7 +16,7 @@ pub(crate) type HostId = usize;
 
 pub(crate) const A: DataId = DataId(0);
 pub(crate) const B: DataId = DataId(1);
-pub(crate) const MEMBERS: [DataId; 2] = [A, B];
+pub(crate) const ITEMS: [DataId; 2] = [A, B];
 /// Rounds of messages within which a fault-free cluster must converge.
 const ROUNDS_MAX: usize = 100;
 
@@ -53,7 +53,7 @@ pub(crate) struct Link {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Running {
     pub(crate) effect: Effect<HostId>,
-    /// The members that it has finished.
+    /// The items that it has finished.
     pub(crate) n_done: usize,
     pub(crate) is_pending: bool,
 }
@@ -96,10 +96,10 @@ impl Cluster {
         self
     }
 
-    /// Creates both members on host 0.
+    /// Creates both items on host 0.
     pub(crate) fn with_sets(mut self, sets: &[&[DataId]], auto: bool) -> Self {
         self.host(0).files.iter_mut().for_each(|files| files.original = Some(0));
-        self.input(0, &Input::Adopt(MEMBERS.into())).expect("the ids are new");
+        self.input(0, &Input::Adopt(ITEMS.into())).expect("the ids are new");
         let request = self.request(0, u128::MAX, crate::regroup(sets, auto));
         self.input(0, &Input::Submit(request)).expect("host 0 is the owner");
         assert!(self.settle());
@@ -138,7 +138,7 @@ impl Cluster {
     /// Returns a request for all data, as a host sees it.
     pub(crate) fn request(&self, host: HostId, id: u128, kind: Kind<HostId>) -> Request<HostId> {
         let epochs = self.look(host, |view| {
-            MEMBERS.iter().filter_map(|id| Some((*id, view.location(*id)?.epoch.clone()))).collect()
+            ITEMS.iter().filter_map(|id| Some((*id, view.location(*id)?.epoch.clone()))).collect()
         });
         Request { id: RequestId(id), epochs, kind }
     }
@@ -153,12 +153,12 @@ impl Cluster {
         }
         host.running.iter_mut().for_each(|it| it.is_pending &= pending.contains(&it.effect));
         for effect in pending {
-            let is_busy = |id| host.running.iter().any(|it| it.effect.members.contains_key(id));
-            if !effect.members.keys().any(is_busy) {
+            let is_busy = |id| host.running.iter().any(|it| it.effect.items.contains_key(id));
+            if !effect.items.keys().any(is_busy) {
                 host.running.push(Running { effect, n_done: 0, is_pending: true });
             }
         }
-        host.running.sort_by_key(|it| it.effect.members.keys().next().copied());
+        host.running.sort_by_key(|it| it.effect.items.keys().next().copied());
         self.record_step(me, &before, input);
         Ok(())
     }
@@ -168,7 +168,7 @@ impl Cluster {
     }
 
     pub(crate) fn make_due(&mut self, host: HostId) {
-        self.host(host).disks.due = MEMBERS.into();
+        self.host(host).disks.due = ITEMS.into();
         self.observe(host);
     }
 
@@ -240,13 +240,13 @@ impl Cluster {
         true
     }
 
-    /// Lets a running effect finish one member, or report its result. Returns false if it cannot go on now.
+    /// Lets a running effect finish one item, or report its result. Returns false if it cannot go on now.
     pub(crate) fn work(&mut self, me: HostId, slot: usize) -> bool {
         let Running { effect, n_done, .. } = self.hosts[me].running[slot].clone();
         let has_disk = self.hosts[me].disks.missing.is_empty();
-        let result = match (&effect.action, effect.members.keys().nth(n_done)) {
+        let result = match (&effect.action, effect.items.keys().nth(n_done)) {
             (Action::Fetch { from, purpose }, _) => {
-                let Some(sequence) = self.fetch(me, *from, &effect.members, *purpose) else {
+                let Some(sequence) = self.fetch(me, *from, &effect.items, *purpose) else {
                     return false;
                 };
                 Input::Fetched(effect, sequence)
@@ -256,7 +256,7 @@ impl Cluster {
                 if !has_disk && effect.action != Action::Stop {
                     return false;
                 }
-                effect.members.keys().for_each(|id| self.execute(me, &effect.action, *id));
+                effect.items.keys().for_each(|id| self.execute(me, &effect.action, *id));
                 Input::Done(effect)
             }
             (_, Some(_)) if !has_disk => return false,
@@ -276,7 +276,7 @@ impl Cluster {
         let is_pending = self.host(me).running.remove(slot).is_pending;
         if let (Input::Fetched(effect, _), true) = (result, is_pending) {
             // The update stops being due only afterwards.
-            let due = &self.hosts[me].disks.due - &effect.members.keys().copied().collect();
+            let due = &self.hosts[me].disks.due - &effect.items.keys().copied().collect();
             self.input(me, result).expect("only requests are refused");
             self.host(me).disks.due = due;
             return self.observe(me);
@@ -296,16 +296,16 @@ impl Cluster {
         &mut self,
         me: HostId,
         from: HostId,
-        members: &Epochs<HostId>,
+        items: &Epochs<HostId>,
         purpose: Purpose,
     ) -> Option<u64> {
         let host = &self.hosts[me];
         let is_possible = !host.links[from].is_cut && host.disks.missing.is_empty();
-        if !is_possible || !self.look(from, |view| view.serves(members, purpose)) {
+        if !is_possible || !self.look(from, |view| view.serves(items, purpose)) {
             return None;
         }
         let mut sequence = 0;
-        for id in members.keys() {
+        for id in items.keys() {
             let original = self.hosts[from].files[index(*id)].original;
             self.host(me).files[index(*id)].staged = original;
             sequence += u64::from(original.unwrap_or(0));

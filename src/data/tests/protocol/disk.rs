@@ -1,4 +1,4 @@
-//! The files of a host, and what each action does to one member.
+//! The files of a host, and what each action does to one item.
 
 use muster_data::{Action, DataId};
 
@@ -7,7 +7,7 @@ use crate::cluster::HostId;
 /// The writes that a file contains, one bit each.
 pub(crate) type Writes = u8;
 
-/// A host's files of one member.
+/// A host's files of one item.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Files {
     pub(crate) original: Option<Writes>,

@@ -7,7 +7,7 @@ use stateright::{Model, Property};
 
 use muster_data::{Contact, Input, Kind, Outcome, Request, RequestId};
 
-use crate::cluster::{A, Cluster, HostId, MEMBERS};
+use crate::cluster::{A, Cluster, HostId, ITEMS};
 use crate::planted::Bug;
 use crate::properties::Promise;
 
@@ -276,7 +276,7 @@ impl State {
             Event::Isolate(host) => cluster.isolate(host),
             Event::Crash(host) => cluster.restart(host),
             Event::Unplug(host) | Event::Wipe(host) => {
-                cluster.host(host).disks.missing = MEMBERS.into();
+                cluster.host(host).disks.missing = ITEMS.into();
                 if fault == Event::Wipe(host) {
                     cluster.wipe(host);
                 }

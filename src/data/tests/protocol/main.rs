@@ -1,4 +1,4 @@
-//! Checks the protocol with stateright. The model runs the real `step` on two or three hosts, with two members.
+//! Checks the protocol with stateright. The model runs the real `step` on two or three hosts, with two items.
 //!
 //! Each scenario explores every order of its requests, faults and disk writes, for each choice of links that lose and
 //! delay messages. The other links deliver at once. `MUSTER_DATA_FAULTS=N` allows N more faults in each scenario, and
@@ -165,12 +165,12 @@ fn replace() {
 }
 
 #[test]
-fn delete_all_members() {
+fn delete_all_items() {
     check(scenario(&[delete(&[A, B])], 1));
 }
 
 #[test]
-fn delete_one_member() {
+fn delete_one_item() {
     check(scenario(&[delete(&[B])], 1));
 }
 

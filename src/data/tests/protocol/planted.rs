@@ -60,8 +60,8 @@ fn distort(bug: Bug, view: &View<'_, HostId>, (ledger, effects): &mut Output) {
     match bug {
         Bug::IgnoresLeases | Bug::IgnoresRequestEpochs | Bug::NeverCancels => {}
         Bug::SkipsFinalSync => {
-            for Effect { action, members, .. } in effects.iter() {
-                let holding = ledger.holdings.iter_mut().find(|it| it.members == *members);
+            for Effect { action, items, .. } in effects.iter() {
+                let holding = ledger.holdings.iter_mut().find(|it| it.items == *items);
                 if let Action::Fetch { purpose: purpose @ Purpose::Final(_), .. } = action
                     && let Some(Role::Copy(copy)) = holding.map(|holding| &mut holding.role)
                 {

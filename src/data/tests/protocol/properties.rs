@@ -6,7 +6,7 @@ use muster_data::{
     Action, Blocked, DataId, Epoch, Input, Kind, Ledger, Outcome, RequestId, Role, Status,
 };
 
-use crate::cluster::{A, B, Cluster, HostId, MEMBERS};
+use crate::cluster::{A, B, Cluster, HostId, ITEMS};
 use crate::disk::{Files, Writes, index};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,12 +49,12 @@ impl Promise {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     writes: Vec<Write>,
-    /// For each member, the writes that must be on some disk.
+    /// For each item, the writes that must be on some disk.
     owed: [Writes; 2],
-    /// For each member, the highest epoch that was writable or that an operation confirmed.
+    /// For each item, the highest epoch that was writable or that an operation confirmed.
     established: [Option<Epoch<HostId>>; 2],
     accepted: BTreeSet<RequestId>,
-    /// The members that an accepted request deletes.
+    /// The items that an accepted request deletes.
     condemned: BTreeSet<DataId>,
     has_promotion: bool,
     pub(crate) has_takeover: bool,
@@ -63,9 +63,9 @@ pub(crate) struct History {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Write {
-    /// For each member that it changed, the first epoch of its term. A replacement clears it.
+    /// For each item that it changed, the first epoch of its term. A replacement clears it.
     terms: [Option<Epoch<HostId>>; 2],
-    /// Whether it changed both members of one set, like a row and its file.
+    /// Whether it changed both items of one set, like a row and its file.
     is_joint: bool,
 }
 
@@ -91,18 +91,18 @@ impl History {
 }
 
 impl Cluster {
-    /// Returns the epoch in which a host's containers run on a member, or may start.
+    /// Returns the epoch in which a host's containers run on an item, or may start.
     fn writer(&self, host: HostId, id: DataId) -> Option<Epoch<HostId>> {
         let it = &self.hosts[host];
-        let epoch = &it.ledger.holding(id)?.members[&id];
+        let epoch = &it.ledger.holding(id)?.items[&id];
         let may_start = || self.look(host, |view| view.may_write(id).is_ok());
         let is_writer = !it.is_dead && (it.files[index(id)].is_in_use || may_start());
         is_writer.then(|| epoch.clone())
     }
 
-    /// Writes to every member that a host can write to. Returns false if there is none.
+    /// Writes to every item that a host can write to. Returns false if there is none.
     pub(crate) fn write(&mut self, host: HostId) -> bool {
-        let terms = MEMBERS.map(|id| {
+        let terms = ITEMS.map(|id| {
             let epoch =
                 self.writer(host, id).filter(|_| self.hosts[host].disks.missing.is_empty())?;
             Some(Epoch::first(epoch.term, epoch.claimant))
@@ -122,7 +122,7 @@ impl Cluster {
 
     pub(crate) fn wipe(&mut self, host: HostId) {
         (self.host(host).files, self.host(host).is_wiped) = ([Files::default(); 2], true);
-        for id in MEMBERS {
+        for id in ITEMS {
             self.history.owed[index(id)] &= self.kept(id);
         }
     }
@@ -138,8 +138,7 @@ impl Cluster {
             }
             Action::Delete => self.history.break_promise(Promise::ExactRequests),
             Action::Exchange => {
-                let epoch =
-                    &self.hosts[host].ledger.holding(id).expect("it has files").members[&id];
+                let epoch = &self.hosts[host].ledger.holding(id).expect("it has files").items[&id];
                 for write in &mut self.history.writes {
                     write.terms[index(id)].take_if(|term| term.is_same_term(epoch));
                 }
@@ -165,7 +164,7 @@ impl Cluster {
             let is_first = self.history.accepted.insert(request.id);
             let is_named = request.epochs.iter().all(|(id, epoch)| {
                 request.kind == Kind::Promote
-                    || before.holding(*id).is_some_and(|holding| holding.members[id] == *epoch)
+                    || before.holding(*id).is_some_and(|holding| holding.items[id] == *epoch)
             });
             self.history.require(Promise::ExactRequests, is_first && is_named);
             self.history.has_promotion |= request.kind == Kind::Promote;
@@ -174,7 +173,7 @@ impl Cluster {
             }
         }
         let is_promotion = accepted.is_some_and(|request| request.kind == Kind::Promote);
-        for id in MEMBERS {
+        for id in ITEMS {
             if after.term > 0 && !is_promotion {
                 self.record_takeover(id, before, &after);
             }
@@ -190,7 +189,7 @@ impl Cluster {
 
     fn record_takeover(&mut self, id: DataId, before: &Ledger<HostId>, after: &Ledger<HostId>) {
         let Some((copy, original)) = before.holding(id).zip(after.holding(id)) else { return };
-        let (old, new) = (&copy.members[&id], &original.members[&id]);
+        let (old, new) = (&copy.items[&id], &original.items[&id]);
         if original.role == Role::Installing && !old.is_same_term(new) {
             let is_current = self.history.established[index(id)].as_ref() <= Some(old);
             self.history.require(Promise::CurrentCopies, is_current || self.history.has_promotion);
@@ -199,7 +198,7 @@ impl Cluster {
     }
 
     pub(crate) fn check_state(&mut self) {
-        for id in MEMBERS {
+        for id in ITEMS {
             let at = index(id);
             let writers: Vec<_> =
                 self.ids().filter_map(|it| Some((it, self.writer(it, id)?))).collect();
@@ -228,9 +227,9 @@ impl Cluster {
         });
         let joint = select(&|write| write.is_joint);
         let own = host.files[index(id)].original;
-        let mut members = host.ledger.holding(id).into_iter().flat_map(|it| it.members.keys());
-        let is_whole = members.all(|member| {
-            let theirs = host.files[index(*member)].original;
+        let mut items = host.ledger.holding(id).into_iter().flat_map(|it| it.items.keys());
+        let is_whole = items.all(|item| {
+            let theirs = host.files[index(*item)].original;
             own.zip(theirs).is_some_and(|(own, theirs)| (own ^ theirs) & joint == 0)
         });
         self.history.require(Promise::WholeSets, is_whole);
@@ -243,10 +242,10 @@ impl Cluster {
         later.heal();
         let is_at_rest = later.settle();
         let is_finished = later.hosts.iter().filter(|it| !it.is_dead && !it.is_wiped).all(|host| {
-            MEMBERS.iter().all(|id| host.ledger.operation(*id).is_none())
+            ITEMS.iter().all(|id| host.ledger.operation(*id).is_none())
                 && host.running.iter().all(|it| matches!(it.effect.action, Action::Fetch { .. }))
         });
-        let is_served = MEMBERS.iter().all(|id| later.is_served(*id));
+        let is_served = ITEMS.iter().all(|id| later.is_served(*id));
         is_at_rest && is_finished && is_served
     }
 
@@ -261,7 +260,7 @@ impl Cluster {
         // After a wipe, it takes a second fault to lose every copy of the current epoch.
         let has_copy = self.hosts.iter().any(|host| {
             let holding = host.ledger.holding(id).filter(|it| matches!(it.role, Role::Copy(_)));
-            !host.is_wiped && holding.is_some_and(|it| it.members[&id] == location.epoch)
+            !host.is_wiped && holding.is_some_and(|it| it.items[&id] == location.epoch)
         });
         if location.status == Status::Deleted || self.hosts[location.owner].is_wiped && !has_copy {
             return writers.is_empty();

@@ -2,7 +2,7 @@
 
 use muster_data::{Blocked, DataId, Input, Kind, Refusal, Request, RequestId};
 
-use crate::cluster::{A, B, Cluster, HostId, MEMBERS};
+use crate::cluster::{A, B, Cluster, HostId, ITEMS};
 use crate::{delete, regroup};
 
 fn cluster() -> Cluster {
@@ -34,10 +34,10 @@ fn bad_requests_are_refused() {
         (0, Kind::Promote, Refusal::NoCopy),
         (0, Kind::Move { to: 0 }, Refusal::BadTarget),
         (0, Kind::Move { to: 9 }, Refusal::BadTarget),
-        (0, delete(&[]), Refusal::WrongMembers),
-        (0, delete(&[DataId(9)]), Refusal::WrongMembers),
-        (0, regroup(&[&[A]], true), Refusal::WrongMembers),
-        (0, regroup(&[&[A, B], &[B]], true), Refusal::WrongMembers),
+        (0, delete(&[]), Refusal::WrongItems),
+        (0, delete(&[DataId(9)]), Refusal::WrongItems),
+        (0, regroup(&[&[A]], true), Refusal::WrongItems),
+        (0, regroup(&[&[A, B], &[B]], true), Refusal::WrongItems),
     ] {
         assert_eq!(submit(&mut cluster(), host, 1, kind.clone()), Err(expected), "{kind:?}");
     }
@@ -49,7 +49,7 @@ fn part_of_a_set_cannot_move() {
     let mut cluster = cluster();
     let mut request = cluster.request(0, 1, Kind::Move { to: 1 });
     request.epochs.remove(&B);
-    assert_eq!(cluster.input(0, &Input::Submit(request)), Err(Refusal::WrongMembers));
+    assert_eq!(cluster.input(0, &Input::Submit(request)), Err(Refusal::WrongItems));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn operations_run_one_at_a_time_and_outdate_older_requests() {
 #[test]
 fn missing_data_can_only_be_deleted() {
     let mut cluster = Cluster::new(2).with_sets(&[&[A, B]], false);
-    cluster.host(0).disks.missing = MEMBERS.into();
+    cluster.host(0).disks.missing = ITEMS.into();
     assert!(cluster.settle());
     assert_eq!(submit(&mut cluster, 0, 1, Kind::Capture), Err(Refusal::NotOwner));
     cluster.observe(0);

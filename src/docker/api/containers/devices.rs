@@ -3,7 +3,7 @@
 use bollard::models::{DeviceMapping, DeviceRequest as DockerRequest, HostConfig};
 
 use super::convert::hash_map;
-use muster_model::{DeviceRequest, Handover, HostDevice};
+use muster_model::{DeviceAccess, DeviceRequest, HostDevice};
 
 /// Docker's driver for the Container Device Interface.
 const CDI: &str = "cdi";
@@ -17,11 +17,11 @@ pub(in crate::api) fn add_devices(
         let mut wanted: Vec<DockerRequest> = Vec::new();
         for device in devices {
             match &device.by {
-                Handover::Driver(driver) => {
+                DeviceAccess::Driver(driver) => {
                     request_device(&mut wanted, driver, &device.id, request)
                 }
-                Handover::Cdi(name) => request_device(&mut wanted, CDI, name, request),
-                Handover::Nodes { paths, groups } => {
+                DeviceAccess::Cdi(name) => request_device(&mut wanted, CDI, name, request),
+                DeviceAccess::Nodes { paths, groups } => {
                     let node = |path: &String| DeviceMapping {
                         path_on_host: Some(path.clone()),
                         path_in_container: Some(path.clone()),

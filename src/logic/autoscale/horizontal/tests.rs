@@ -206,7 +206,7 @@ fn manual_scale_holds_for_the_window_and_bounds_apply_immediately() {
     assert_eq!(reasons.last(), Some(&"`min` is 2 and `max` is 4"));
 }
 
-/// Tests handing over the state in the plan to the next coordinator.
+/// Tests passing the state in the plan to the next coordinator.
 #[test]
 fn new_coordinator_resumes_stabilization_windows() {
     let mut run = Harness::new(rules(1, 20, &[queue(10.0)]), 1);

@@ -523,7 +523,7 @@ fn host_without_the_provider_program_does_not_decide() {
 }
 
 #[test]
-fn provisioned_decider_hands_over_to_a_permanent_host_when_idle() {
+fn provisioned_decider_yields_to_a_permanent_host_when_idle() {
     let mut harness = Harness::grow_then_scale(2);
     let step = FleetStep {
         stage: FleetStage::Join,

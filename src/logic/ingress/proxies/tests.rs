@@ -39,7 +39,7 @@ impl Case {
         self.submit("up", Intent::Run)
     }
 
-    fn hand_over(&mut self) -> &mut Self {
+    fn serve(&mut self) -> &mut Self {
         self.submit(SERVE_COMMAND, Intent::Run)
     }
 
@@ -138,7 +138,7 @@ fn app_never_behind_a_proxy_is_served() {
 }
 
 #[test]
-fn redeploy_is_a_handover_only_after_down_with_volumes() {
+fn redeploy_serves_the_sites_only_after_down_with_volumes() {
     let mut case = labelled();
     case.proxy_up().up().proxy_down().up().check_served_by(&[]);
     case.submit("down", Intent::Remove).up().check_served_by(&[]);
@@ -146,10 +146,10 @@ fn redeploy_is_a_handover_only_after_down_with_volumes() {
 }
 
 #[test]
-fn handover_lasts_until_the_next_proxy() {
+fn serve_lasts_until_the_next_proxy() {
     let mut case = labelled();
-    case.proxy_up().up().hand_over().check_served_by(&[]);
-    case.proxy_down().check_served_by(&[]).hand_over().check_served_by(ALL);
+    case.proxy_up().up().serve().check_served_by(&[]);
+    case.proxy_down().check_served_by(&[]).serve().check_served_by(ALL);
     case.proxy_up().proxy_down().check_served_by(&[]);
 }
 
@@ -157,8 +157,8 @@ fn handover_lasts_until_the_next_proxy() {
 fn app_deployed_behind_an_external_proxy_is_served_nowhere() {
     let mut case = labelled();
     case.program(2, true).up().check_served_by(&[]);
-    case.hand_over().check_served_by(&[1, 3]);
-    case.program(2, false).check_served_by(&[1, 3]).hand_over().check_served_by(ALL);
+    case.serve().check_served_by(&[1, 3]);
+    case.program(2, false).check_served_by(&[1, 3]).serve().check_served_by(ALL);
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::{Peer, Snapshot, link_problem};
 use muster_model::FloatingRole::{Draining, Holding, Standby, Taking};
 use muster_model::{
-    FloatingActions, FloatingLink, FloatingObservation, FloatingPriority, FloatingRole,
-    FloatingStatus, HandoverRules, HostId, Moment, stable_hash,
+    DrainRules, FloatingActions, FloatingLink, FloatingObservation, FloatingPriority, FloatingRole,
+    FloatingStatus, HostId, Moment, stable_hash,
 };
 
 /// Time after which the kernel removes the address of an agent that has died or hangs.
@@ -271,7 +271,7 @@ impl Election {
     }
 
     /// Packets only go to lower claims, so they pass all previous holders and cannot loop.
-    fn rules(&self, cluster: &Snapshot) -> HandoverRules {
+    fn rules(&self, cluster: &Snapshot) -> DrainRules {
         let FloatingStatus { role, term, next_hop, .. } = self.status;
         let has_connections =
             |peer: &&Peer| peer.is(Holding) || peer.status.role == Draining && !peer.is_gone;
@@ -280,7 +280,7 @@ impl Election {
             .filter(|peer| peer.claim() < (term, &cluster.me))
             .max_by_key(|peer| peer.claim());
         let previous = previous.filter(|_| role != Standby && next_hop.is_some());
-        HandoverRules {
+        DrainRules {
             forward_to: previous.and_then(|peer| peer.status.next_hop),
             is_hidden: role == Draining,
         }

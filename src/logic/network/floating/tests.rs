@@ -140,7 +140,7 @@ fn one_holder_remains_after_a_partition() {
 }
 
 #[test]
-fn handovers_forward_to_previous_holders_until_they_are_drained() {
+fn new_holders_forward_to_previous_holders_until_they_are_drained() {
     let mut lan = Lan::default();
     let [first, second, third] = [(); 3].map(|()| {
         let holder = lan.holder(1);

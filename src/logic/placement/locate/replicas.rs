@@ -125,9 +125,10 @@ pub(super) fn apply_locations(located: &Located, input: LocateInput<'_>, revisio
     }
     for unit in units(input.revision) {
         let mut place_all = |set: &dyn Fn(&mut Placement)| {
-            let members = input.revision.companions(unit.name).iter().chain([unit.name]);
-            let members: BTreeSet<&ServiceName> = members.collect();
-            let all = revision.deployments.iter_mut().filter(|(name, _)| members.contains(name));
+            let pod_services = input.revision.companions(unit.name).iter().chain([unit.name]);
+            let pod_services: BTreeSet<&ServiceName> = pod_services.collect();
+            let all =
+                revision.deployments.iter_mut().filter(|(name, _)| pod_services.contains(name));
             all.for_each(|(_, deployment)| set(&mut deployment.placement));
         };
         let before = winner.and_then(|winner| winner.deployment(unit.name));

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::testing::{Cluster, deployment, host, n_outgoing, revision, short};
 use muster_model::{
-    Deployment, DeviceRequest, DeviceShare, Filter, Handover, HostDevice, Plan, Revision, Waiting,
+    Deployment, DeviceAccess, DeviceRequest, DeviceShare, Filter, HostDevice, Plan, Revision,
+    Waiting,
 };
 
 fn gpu(host: usize, number: usize) -> HostDevice {
@@ -14,7 +15,7 @@ fn gpu(host: usize, number: usize) -> HostDevice {
         driver: "nvidia".to_owned(),
         class: "gpu".to_owned(),
         model: None,
-        by: Handover::Driver("nvidia".to_owned()),
+        by: DeviceAccess::Driver("nvidia".to_owned()),
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) fn grant(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_model::Handover;
+    use muster_model::DeviceAccess;
 
     fn gpu(id: &str, driver: &str) -> HostDevice {
         HostDevice {
@@ -74,7 +74,7 @@ mod tests {
             driver: driver.to_owned(),
             class: "gpu".to_owned(),
             model: None,
-            by: Handover::Driver(driver.to_owned()),
+            by: DeviceAccess::Driver(driver.to_owned()),
         }
     }
 

@@ -176,12 +176,12 @@ fn pinned_replica_is_replaced_in_place_on_a_drained_host() {
     let mut cluster = Cluster::new(2);
     cluster.drain(2);
     let deployment = deployment("web", 1);
-    let (replica, holder) = (replica(1), host(2));
+    let (replica, home) = (replica(1), host(2));
     let mut request = Request {
         replica: &replica,
         deployment: &deployment,
-        pinned: Some(&holder),
-        current: Some(&holder),
+        pinned: Some(&home),
+        current: Some(&home),
     };
     let placed = |request| cluster.look(|view| place(request, view, &Load::default()).cloned());
     assert_eq!(placed(request), Ok(host(2)));

@@ -38,7 +38,7 @@ fn gang_follows_its_volume() {
     let mut job = train(2, GIB, None).deployments.pop_first().unwrap().1;
     (job.container.mounts, job.placement.data_host) = (vec![volume("data")], Some(host(1)));
     let mut cluster = Cluster::running(2, revision(1, &[("train", job)]));
-    let hosts = |plan: Plan| Vec::from_iter(plan.assignments.into_iter().map(|member| member.host));
+    let hosts = |plan: Plan| Vec::from_iter(plan.assignments.into_iter().map(|worker| worker.host));
     assert_eq!(hosts(cluster.current()), [host(1), host(1)]);
 
     cluster.hand_over("shop_data", 1, 2);
@@ -48,7 +48,7 @@ fn gang_follows_its_volume() {
 #[test]
 fn gang_is_placed_atomically_or_waits_with_the_reason() {
     let mut cluster = Cluster::new(3);
-    // Two members fit on each host with 8 GiB.
+    // Two workers fit on each host with 8 GiB.
     cluster.submit(train(7, 4 * GIB, None));
     let plan = cluster.plan().unwrap();
     assert!(plan.assignments.is_empty(), "{:?}", short(&plan));
@@ -65,7 +65,7 @@ fn gang_is_placed_atomically_or_waits_with_the_reason() {
 }
 
 #[test]
-fn member_failure_restarts_the_gang_after_all_have_stopped() {
+fn worker_failure_restarts_the_gang_after_all_have_stopped() {
     let mut cluster = Cluster::new(3);
     cluster.submit(train(3, GIB, Some(1)));
     cluster.plan().unwrap();
@@ -81,7 +81,7 @@ fn member_failure_restarts_the_gang_after_all_have_stopped() {
     let generations: BTreeSet<Generation> =
         again.assignments.iter().map(|a| a.generation).collect();
     assert_eq!((again.assignments.len(), generations), (3, BTreeSet::from([Generation(2)])));
-    // The next failure exceeds the limit: the failed member is kept, and the others are removed.
+    // The next failure exceeds the limit: the failed worker is kept, and the others are removed.
     phases(&mut cluster, second_fails);
     let failed = cluster.plan().unwrap();
     assert_eq!(gang(&failed).stage, GangStage::Failed);
@@ -109,7 +109,7 @@ fn host_failure_restarts_the_gang_without_using_an_attempt() {
 }
 
 #[test]
-fn gang_completes_when_all_members_succeed() {
+fn gang_completes_when_all_workers_succeed() {
     let mut cluster = Cluster::new(3);
     cluster.submit(train(2, GIB, None));
     let first = cluster.plan().unwrap();
@@ -124,14 +124,14 @@ fn gang_completes_when_all_members_succeed() {
     let index = (1..=3).find(|n| *n > 1 && first.assignments.iter().any(|a| a.host == host(*n)));
     cluster.kill(index.unwrap());
     assert_eq!(cluster.plan(), None);
-    // Another number of members starts a new training.
+    // Another number of workers starts a new training.
     cluster.submit(Revision { sequence: 2, ..train(3, GIB, None) });
     let next = cluster.plan().unwrap();
     assert!(next.assignments.is_empty() && gang(&next).size == 3, "{:?}", short(&next));
 }
 
 #[test]
-fn members_get_their_rank_and_leader_address() {
+fn workers_get_their_rank_and_the_rendezvous_address() {
     let revision = train(4, GIB, None);
     let deployment = &revision.deployments[&"train".into()];
     let replica = ReplicaId { app: "shop".into(), service: "train".into(), index: 3 };
@@ -150,9 +150,9 @@ fn members_get_their_rank_and_leader_address() {
 }
 
 proptest! {
-    /// Whatever happens to the hosts, a plan contains either all members or none.
+    /// Whatever happens to the hosts, a plan contains either all workers or none.
     #[test]
-    fn plan_has_all_members_or_none(
+    fn plan_has_all_workers_or_none(
         sizes in prop::collection::vec(1_u64..16, 2..6),
         size in 1_u32..12,
         memory in 1_u64..8,

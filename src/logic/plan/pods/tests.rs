@@ -10,8 +10,8 @@ use muster_model::{
     ServiceName, Stage, Waiting,
 };
 
-fn joining(leader: &str, replicas: u32) -> Deployment {
-    let joins = Some(ServiceName::from(leader));
+fn joining(main: &str, replicas: u32) -> Deployment {
+    let joins = Some(ServiceName::from(main));
     Deployment { joins, networks: BTreeMap::new(), ..deployment("app:1", replicas) }
 }
 
@@ -39,7 +39,7 @@ fn depends(on: &str, condition: Condition) -> BTreeMap<ServiceName, Dependency> 
 }
 
 #[test]
-fn companions_are_placed_and_updated_with_their_leader() {
+fn companions_are_placed_and_updated_with_their_main() {
     let mut cluster = Cluster::new(3);
     let plan = cluster.deploy(pod(1, 3, "app:1", |_| {}));
     assert_eq!(plan.assignments.len(), 6, "{:?}", short(&plan));
@@ -56,21 +56,21 @@ fn companions_are_placed_and_updated_with_their_leader() {
 }
 
 #[test]
-fn pod_is_placed_where_all_members_fit() {
+fn pod_is_placed_where_all_services_fit() {
     let mut cluster = Cluster::new(3);
     cluster.set_label(3, "disk", "ssd");
     cluster.submit(pod(1, 1, "app:1", |app| {
         app.placement.constraints = vec![constraint("node.labels.disk", "ssd")];
     }));
     assert_eq!(placements(&cluster.settle(), "vpn"), ["1@h3.g1"]);
-    // The companion's data ties the leader to the host too.
+    // The companion's data ties the main service to the host too.
     let mut pinned = Cluster::new(3);
     pinned.submit(pod(1, 1, "app:1", |app| app.container.mounts = vec![bind("/srv")]));
     assert_eq!(short(&pinned.settle()), ["app/1@h1.g1", "vpn/1@h1.g1"]);
 }
 
 #[test]
-fn companion_volume_is_pinned_with_its_leader() {
+fn companion_volume_is_pinned_with_its_main() {
     let mut cluster = Cluster::new(2);
     let plan =
         cluster.deploy(pod(1, 1, "app:1", |app| app.container.mounts = vec![volume("data")]));
@@ -80,7 +80,7 @@ fn companion_volume_is_pinned_with_its_leader() {
 }
 
 #[test]
-fn companions_fail_over_with_their_leader() {
+fn companions_fail_over_with_their_main() {
     let mut cluster = Cluster::running(2, pod(1, 2, "app:1", |_| {}));
     cluster.kill(2);
     let plan = cluster.settle();
@@ -89,7 +89,7 @@ fn companions_fail_over_with_their_leader() {
 }
 
 #[test]
-fn companion_waits_for_its_own_leader_each_time() {
+fn companion_waits_for_its_own_main_each_time() {
     let mut cluster = Cluster::new(1);
     let waits = |app: &mut Deployment| app.depends_on = depends("vpn", Condition::Healthy);
     cluster.submit(pod(1, 1, "app:1", waits));
@@ -100,7 +100,7 @@ fn companion_waits_for_its_own_leader_each_time() {
     assert_eq!(cluster.plan(), None);
     assert_eq!(short(&cluster.settle()), ["app/1@h1.g1", "vpn/1@h1.g1"]);
     assert_eq!(waiting(&cluster.current()), None);
-    // The new copy of the leader is not ready yet, but the old one is.
+    // The new copy of the main service is not ready yet, but the old one is.
     cluster.submit(pod(2, 1, "app:2", waits));
     let next = cluster.plan().unwrap();
     assert_eq!(short(&next), ["-app/1@h1.g1", "-vpn/1@h1.g1", "vpn/1@h1.g2"]);
@@ -175,7 +175,7 @@ fn completed_companion_stays_completed() {
 }
 
 #[test]
-fn pod_serves_once_all_members_start_and_survives_one_failing() {
+fn pod_serves_once_all_services_start_and_survives_one_failing() {
     let mut cluster = Cluster::new(1);
     let plan = cluster.deploy(pod(1, 1, "app:1", |_| {}));
     let vpn = plan.assignments.iter().find(|a| a.replica.service.as_str() == "vpn").unwrap();

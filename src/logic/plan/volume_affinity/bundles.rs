@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Locations, Members};
+use super::{DataUsers, Locations};
 use crate::placement::groups::Group;
 use crate::placement::peers::are_peers;
 use crate::placement::schedule::place_all;
@@ -28,7 +28,7 @@ impl Planner<'_> {
     pub(super) fn place_bundles(
         &mut self,
         all: Vec<Group<'_>>,
-        members: &Members<'_>,
+        data_users: &DataUsers<'_>,
         places: &mut Locations,
     ) {
         if all.len() > GROUPS_MAX {
@@ -47,13 +47,13 @@ impl Planner<'_> {
             }
         }
         for services in new {
-            if !bundles.iter_mut().any(|bundle| self.join(bundle, &services, members)) {
+            if !bundles.iter_mut().any(|bundle| self.join(bundle, &services, data_users)) {
                 bundles.push(Bundle { services, bound: None, chosen: None });
             }
         }
         for Bundle { services, chosen, .. } in bundles {
             let Some(host) = chosen else { continue };
-            for data in services.iter().flat_map(|service| &members[*service].data) {
+            for data in services.iter().flat_map(|service| &data_users[*service].data) {
                 places.entry(data.name.clone()).or_insert_with(|| host.clone());
             }
         }
@@ -64,7 +64,7 @@ impl Planner<'_> {
         &mut self,
         bundle: &mut Bundle<'m>,
         services: &[&'m ServiceName],
-        members: &Members<'_>,
+        data_users: &DataUsers<'_>,
     ) -> bool {
         let has_peer = |new: &&ServiceName| {
             bundle.services.iter().any(|service| are_peers(self.revision, service, new))
@@ -73,14 +73,14 @@ impl Planner<'_> {
             return false;
         }
         let (all, view) = ([&bundle.services, services].concat(), self.view);
-        let host = self.try_placing(&all, members, |parts, running, load| {
+        let host = self.try_placing(&all, data_users, |parts, running, load| {
             let host = place_all(parts, bundle.bound.as_ref(), running, view, load);
             host.filter(|host| view.hosts[host].is_schedulable()).cloned()
         });
         // The services of a bound bundle stay with their data, whichever host they prefer.
         let placed = if bundle.bound.is_some() { services } else { &all };
         let mut named =
-            placed.iter().filter_map(|it| self.named_host(&members[*it].target.deployment));
+            placed.iter().filter_map(|it| self.named_host(&data_users[*it].target.deployment));
         let fits = host.as_ref().is_some_and(|host| named.all(|named| named == host));
         if fits {
             (bundle.services, bundle.chosen) = (all, host);

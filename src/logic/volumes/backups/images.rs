@@ -36,13 +36,13 @@ pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Image
         let mut references = local_images(revision);
         references.retain(|image| peers().any(|(_, host)| has_image(host.facts, image)));
         // Agents that are too old to set data aside do not save images either.
-        let holders = peers().filter(|(_, host)| {
+        let sources = peers().filter(|(_, host)| {
             host.liveness == Liveness::Alive
                 && host.facts.sets_aside
                 && references.iter().any(|image| has_image(host.facts, image))
         });
         let name = snapshot_name(view, &revision.app);
-        let (chosen, _) = holders.max_by_key(|(host, _)| weight(&name, host))?;
+        let (chosen, _) = sources.max_by_key(|(host, _)| weight(&name, host))?;
         let source = Source { name, apps: [revision.app.clone()].into(), ..Source::default() };
         (*chosen == view.me).then_some(Images { source, references })
     };
@@ -85,12 +85,12 @@ mod tests {
     }
 
     /// Returns a cluster in which some hosts have both images.
-    fn cluster(holders: &[usize]) -> Cluster {
+    fn cluster(sources: &[usize]) -> Cluster {
         let mut cluster = Cluster::new(3);
         cluster.submit(shop());
-        for holder in holders {
+        for source in sources {
             let images = [SITE, "redis"].map(normal_reference);
-            cluster.change(*holder, |facts| facts.images = images.into());
+            cluster.change(*source, |facts| facts.images = images.into());
         }
         cluster
     }

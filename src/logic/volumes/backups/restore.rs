@@ -269,12 +269,12 @@ pub fn is_moving(
         return pinned.unwrap_or(host) != view.me;
     }
     let is_leaving = plan.pins.get(name).is_some_and(|host| host != view.me);
-    let holders = view
+    let homes = view
         .hosts
         .iter()
         .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.volumes.contains(name));
-    let holders: Vec<&HostId> = holders.map(|(host, _)| *host).collect();
-    let is_arriving = !holders.is_empty() && !holders.contains(&view.me);
+    let homes: Vec<&HostId> = homes.map(|(host, _)| *host).collect();
+    let is_arriving = !homes.is_empty() && !homes.contains(&view.me);
     is_leaving || is_arriving
 }
 

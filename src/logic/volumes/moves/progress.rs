@@ -27,20 +27,20 @@ fn select(view: &ClusterView<'_>, counts: impl Fn(&HostId) -> bool) -> Vec<Move>
         });
         is_open && !records::is_superseded(view, set)
     });
-    let mut all: Vec<Move> = open.flat_map(|(_, set)| members(set)).collect();
+    let mut all: Vec<Move> = open.flat_map(|(_, set)| items(set)).collect();
     all.extend(waiting_orders(view).into_iter().filter(|one| counts(&one.from)));
     all
 }
 
-fn members(set: &SetMove) -> impl Iterator<Item = Move> {
-    set.members.values().map(|member| Move {
+fn items(set: &SetMove) -> impl Iterator<Item = Move> {
+    set.items.values().map(|item| Move {
         app: set.app.clone(),
-        key: member.key.clone(),
-        spec: member.spec.clone(),
+        key: item.key.clone(),
+        spec: item.spec.clone(),
         from: set.from.clone(),
         to: set.to.clone(),
-        services: member.services.clone(),
-        replica: member.replica,
+        services: item.services.clone(),
+        replica: item.replica,
     })
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn is_accepted(view: &ClusterView<'_>, plan: &Plan, one: &Move) -> bo
 pub fn cancelled<'a>(view: &ClusterView<'a>) -> Vec<(Move, &'a str)> {
     let current = records::outgoing(view).filter(|(_, set)| records::is_ordered(view, set));
     let failed = current.filter_map(|(_, set)| Some((set, set.failure.as_deref()?)));
-    failed.flat_map(|(set, reason)| members(set).map(move |one| (one, reason))).collect()
+    failed.flat_map(|(set, reason)| items(set).map(move |one| (one, reason))).collect()
 }
 
 /// Returns true until a move that an app has ordered is over, and its plan has followed the data.
@@ -104,7 +104,7 @@ pub fn is_changing_hosts(view: &ClusterView<'_>, volume: &str) -> bool {
         || in_progress(view).iter().any(|one| one.from == *view.me && one.spec.name == volume)
 }
 
-/// Returns true if this host may have put members of a move in place, but does not own them.
+/// Returns true if this host may have put items of a move in place, but does not own them.
 pub fn is_installing(view: &ClusterView<'_>, id: RequestId) -> bool {
     records::of(view, view.me)
         .is_some_and(|own| own.set(id).and_then(|set| own.role(set)) == Some(Role::Installing))

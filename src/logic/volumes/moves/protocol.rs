@@ -106,7 +106,7 @@ impl<'v> Draft<'v> {
         let blocked = moves.sets.iter().filter(|set| match set.from == *self.view.me {
             true => self.with_view(|view| {
                 let is_held = |id| !matches!(view.may_write(id), Ok(()) | Err(Blocked::Missing));
-                moves.open_operation(set).is_some() && set.members.keys().copied().any(is_held)
+                moves.open_operation(set).is_some() && set.items.keys().copied().any(is_held)
             }),
             false => moves.role(set) == Some(Role::Installing),
         });
@@ -146,9 +146,9 @@ impl<'v> Draft<'v> {
         }
     }
 
-    /// Drops the members of a move from the ledger.
+    /// Drops the items of a move from the ledger.
     pub(super) fn forget(&mut self, set: &SetMove) {
-        self.report.moves.ledger.forget(|id| set.members.contains_key(id));
+        self.report.moves.ledger.forget(|id| set.items.contains_key(id));
     }
 
     /// Drops all traces of a move.
@@ -171,8 +171,7 @@ impl<'v> Draft<'v> {
     }
 
     fn effect(&self, set: &SetMove, step: Step) -> Option<&Effect<HostId>> {
-        let mut own =
-            self.effects.iter().filter(|effect| effect.members.keys().eq(set.members.keys()));
+        let mut own = self.effects.iter().filter(|effect| effect.items.keys().eq(set.items.keys()));
         own.find(|effect| {
             matches!(
                 (step, &effect.action),
@@ -198,11 +197,11 @@ impl<'v> Draft<'v> {
         });
         let peers: Vec<_> = peers.collect();
         let lost = self.report.moves.sets.iter().filter(|set| match set.from == *view.me {
-            true => missing_member(view, set).is_some(),
+            true => missing_item(view, set).is_some(),
             // That makes a target resign, which gives the data back to the source.
             false => set.failure.is_some(),
         });
-        let missing = lost.flat_map(|set| set.members.keys().copied()).collect();
+        let missing = lost.flat_map(|set| set.items.keys().copied()).collect();
         let disks = Disks { missing, ..Disks::default() };
         let ledger = &self.report.moves.ledger;
         decide(&View { me: view.me, ledger, peers: &peers, witness: None, disks: &disks })
@@ -220,10 +219,9 @@ pub(super) fn absence(view: &ClusterView<'_>, host: &HostId) -> Option<&'static 
     }
 }
 
-/// Describes a member that this host cannot find.
-pub(super) fn missing_member(view: &ClusterView<'_>, set: &SetMove) -> Option<String> {
+/// Describes an item that this host cannot find.
+pub(super) fn missing_item(view: &ClusterView<'_>, set: &SetMove) -> Option<String> {
     let mut missing = view.hosts.get(view.me)?.facts.missing_data.iter();
-    let (name, loss) =
-        missing.find(|(name, _)| set.names().any(|member| is_within(name, member)))?;
+    let (name, loss) = missing.find(|(name, _)| set.names().any(|item| is_within(name, item)))?;
     Some(format!("`{name}` {}", loss.reason))
 }

@@ -38,7 +38,7 @@ pub(crate) fn is_receiving(view: &ClusterView<'_>, volume: &str, host: &HostId) 
         .any(|(_, role)| role != Some(Role::Owner) || is_list_stale(view, host))
 }
 
-/// Returns true if a host may have put only some members of a move in place.
+/// Returns true if a host may have put only some items of a move in place.
 pub(crate) fn is_installing(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
     incoming(view, volume, host).any(|(_, role)| role == Some(Role::Installing))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_data::{DataId, Input, Kind, Outcome, Request, RequestId};
 
 use super::progress::waiting_orders;
-use super::protocol::{Draft, absence, missing_member};
+use super::protocol::{Draft, absence, missing_item};
 use super::{Move, records};
 use crate::view::ClusterView;
 use crate::volumes::handover::is_in_transit;
@@ -58,7 +58,7 @@ impl Draft<'_> {
         for one in waiting_orders(view).into_iter().filter(|one| one.from == *view.me) {
             orders.entry((one.app.clone(), one.to.clone())).or_default().push(one);
         }
-        for ((app, to), members) in orders {
+        for ((app, to), items) in orders {
             let moves = &self.report.moves;
             let must_wait = |name: &String| {
                 is_busy(name)
@@ -67,13 +67,13 @@ impl Draft<'_> {
                         set.from == *view.me && set.has(name) && moves.role(set).is_some()
                     })
             };
-            if !members.iter().any(|one| must_wait(&one.spec.name)) {
-                self.open(describe(view, (app, to), members, rng));
+            if !items.iter().any(|one| must_wait(&one.spec.name)) {
+                self.open(describe(view, (app, to), items, rng));
             }
         }
     }
 
-    /// Records the handover of all members.
+    /// Records the handover of all items.
     pub(super) fn record_commit(&mut self, set: &SetMove) {
         self.report.handed_over.extend(set.names().map(|name| (name.clone(), set.to.clone())));
     }
@@ -85,10 +85,10 @@ impl Draft<'_> {
     fn open(&mut self, set: SetMove) {
         self.report.moves.sets.push(set.clone());
         let submitted =
-            self.apply(Input::Adopt(set.members.keys().copied().collect())).and_then(|()| {
+            self.apply(Input::Adopt(set.items.keys().copied().collect())).and_then(|()| {
                 let holdings = self.report.moves.ledger.holdings.iter();
-                let own = holdings.filter(|holding| holding.members.keys().eq(set.members.keys()));
-                let epochs = own.flat_map(|holding| holding.members.clone()).collect();
+                let own = holdings.filter(|holding| holding.items.keys().eq(set.items.keys()));
+                let epochs = own.flat_map(|holding| holding.items.clone()).collect();
                 self.apply(Input::Submit(Request {
                     id: set.id,
                     epochs,
@@ -119,21 +119,21 @@ impl Draft<'_> {
 fn describe(
     view: &ClusterView<'_>,
     (app, to): (AppName, HostId),
-    members: Vec<Move>,
+    items: Vec<Move>,
     rng: &mut Rng,
 ) -> SetMove {
     let mut new_id = || u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64());
-    let takeover = members.iter().map(|one| records::last_takeover(view, &one.spec.name)).max();
-    // Sorted, so that the members keep their order in messages.
-    let ids: BTreeSet<DataId> = members.iter().map(|_| DataId(new_id())).collect();
-    let members = members.into_iter().map(|Move { key, spec, services, replica, .. }| MovedData {
+    let takeover = items.iter().map(|one| records::last_takeover(view, &one.spec.name)).max();
+    // Sorted, so that the items keep their order in messages.
+    let ids: BTreeSet<DataId> = items.iter().map(|_| DataId(new_id())).collect();
+    let items = items.into_iter().map(|Move { key, spec, services, replica, .. }| MovedData {
         key,
         spec,
         services,
         replica,
     });
     let mut set = SetMove {
-        members: ids.into_iter().zip(members).collect(),
+        items: ids.into_iter().zip(items).collect(),
         id: RequestId(new_id()),
         app,
         from: view.me.clone(),
@@ -146,7 +146,7 @@ fn describe(
     set
 }
 
-/// Returns the current revisions of the app that ordered a move, and of the other running apps that mount a member.
+/// Returns the current revisions of the app that ordered a move, and of the other running apps that mount an item.
 fn revisions(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<AppName, RevisionId> {
     let users = view.plans.values().filter(|plan| {
         let revision = planned_revision(view, &plan.app).filter(|_| plan.intent == Intent::Run);
@@ -178,6 +178,6 @@ fn cause(view: &ClusterView<'_>, set: &SetMove) -> Option<String> {
         records::of(view, &set.to).and_then(|target| target.set(set.id)?.failure.as_ref());
     reported
         .map(|reason| format!("on host `{name}`: {reason}"))
-        .or_else(|| missing_member(view, set))
+        .or_else(|| missing_item(view, set))
         .or_else(|| absence(view, &set.to).map(|absence| format!("host `{name}` {absence}")))
 }

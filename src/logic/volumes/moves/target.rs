@@ -34,7 +34,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Records that the members are the current copy again, if they had ever left this host.
+    /// Records that the items are the current copy again, if they had ever left this host.
     pub(super) fn record_install(&mut self, set: &SetMove) {
         self.report.handed_over.retain(|name, _| !set.has(name));
         // Earlier takeovers concern the copies that these replace.

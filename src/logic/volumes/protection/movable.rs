@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Blocker, Proposal, Survey, outdated_host};
 use crate::view::ClusterView;
 use crate::volumes::moves;
-use crate::volumes::uses::holder;
+use crate::volumes::uses::host_of_data;
 use muster_model::{AppName, HostId, Revision};
 
 /// The data set of a volume or folder that a user wants to move.
@@ -53,6 +53,6 @@ pub fn movable_set(view: &ClusterView<'_>, name: &str) -> Option<MovableSet> {
             .map(|app| MoveObstacle::Updating(app.clone())),
     };
     // After an interrupted move, the rest of the set may be on another host.
-    let from = holder(view, &set.leader, name).or_else(|| set.host.clone())?;
+    let from = host_of_data(view, &set.leader, name).or_else(|| set.host.clone())?;
     Some(MovableSet { revision, apps: set.apps().into_iter().cloned().collect(), from, obstacle })
 }

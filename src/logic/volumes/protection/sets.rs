@@ -22,12 +22,12 @@ pub struct DataSet {
     /// Paths and external volumes that users have yet to include or exclude.
     pub undecided: BTreeSet<String>,
     /// The pods and jobs of running apps that use them.
-    pub members: Vec<Member>,
+    pub members: Vec<AppShare>,
     /// The apps that are down, and whose data is part of it.
     pub down: BTreeSet<AppName>,
     /// The app that plans moves and takeovers.
     pub leader: AppName,
-    /// `None` if no member has run yet.
+    /// `None` if none of its apps has run yet.
     pub host: Option<HostId>,
     /// How other hosts should keep copies.
     pub rules: Option<StandbyRules>,
@@ -59,7 +59,7 @@ pub struct Item {
 
 /// A pod or job.
 #[derive(Debug, Clone)]
-pub struct Member {
+pub struct AppShare {
     /// Its app.
     pub app: AppName,
     /// Its services.
@@ -113,17 +113,17 @@ impl Blocker {
 impl DataSet {
     /// Returns the apps that use it.
     pub fn apps(&self) -> BTreeSet<&AppName> {
-        self.members.iter().map(|member| &member.app).collect()
+        self.members.iter().map(|share| &share.app).collect()
     }
 
     /// Returns true if a service uses it.
     pub fn has_member(&self, app: &AppName, service: &ServiceName) -> bool {
-        self.members.iter().any(|member| member.app == *app && member.services.contains(service))
+        self.members.iter().any(|share| share.app == *app && share.services.contains(service))
     }
 
     /// Returns the paths of its services that stay behind.
     pub fn per_host(&self) -> BTreeSet<&String> {
-        self.members.iter().flat_map(|member| &member.per_host).collect()
+        self.members.iter().flat_map(|share| &share.per_host).collect()
     }
 
     /// Determines whether it is copied or moved.
@@ -257,7 +257,7 @@ fn describe(view: &ClusterView<'_>, settings: &Protection, units: &[&Unit<'_>]) 
     Some(DataSet {
         leader: leader.revision.app.clone(),
         host: leader.host.clone(),
-        members: running.iter().map(|unit| member(unit)).collect(),
+        members: running.iter().map(|unit| app_share(unit)).collect(),
         down: down.iter().map(|unit| unit.revision.app.clone()).collect(),
         rules: rules(settings, units),
         blocker: blockers.into_iter().flatten().next(),
@@ -294,11 +294,11 @@ fn item(unit: &Unit<'_>, name: &str, kind: &Kind) -> Option<Item> {
     }
 }
 
-fn member(unit: &Unit<'_>) -> Member {
+fn app_share(unit: &Unit<'_>) -> AppShare {
     let names = |is_it: fn(&Kind) -> bool| {
         unit.data.iter().filter(|(_, kind)| is_it(kind)).map(|(name, _)| name.clone()).collect()
     };
-    Member {
+    AppShare {
         app: unit.revision.app.clone(),
         services: unit.services.clone(),
         host: unit.host.clone(),

@@ -91,7 +91,7 @@ fn single_writer_leaves_a_dead_host_only_once_it_has_stopped() {
         assert_eq!(plan.assignments[0].host != old.host, moves, "{plan:?}");
         assert_eq!(plan.waiting.is_empty(), moves, "{plan:?}");
         assert!(plan.away.is_empty(), "the old copy never returns: {plan:?}");
-        let is_held = cluster.look(|view| holder(view, &old.replica, &host(5 - n)).is_some());
+        let is_held = cluster.look(|view| other_writer(view, &old.replica, &host(5 - n)).is_some());
         assert_eq!(is_held, !moves);
         assert_eq!(cluster.look(|view| writers_on(view, &old.host)).is_empty(), moves);
     }

@@ -141,9 +141,9 @@ fn unreachable_reason(deployment: &Deployment, routes: &[Route]) -> Option<(Stri
     if !routes.is_empty() && own().next().is_none() {
         return None;
     }
-    if let Some(leader) = &deployment.joins {
-        let remedy = format!("set `{KEY}` on `{leader}`, with the `port` of this service");
-        return Some((format!("it shares the network of `{leader}`"), remedy));
+    if let Some(main) = &deployment.joins {
+        let remedy = format!("set `{KEY}` on `{main}`, with the `port` of this service");
+        return Some((format!("it shares the network of `{main}`"), remedy));
     }
     if deployment.life == Life::OneShot {
         return Some(("it runs to completion".to_owned(), "use a service".to_owned()));

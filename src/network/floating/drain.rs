@@ -18,7 +18,7 @@ use crate::overlay::DEVICE as TUN;
 use crate::reconcile::rules::OptionalTable;
 use crate::send_if_changed;
 use crate::table::{Ruleset, Table};
-use muster_model::HandoverRules;
+use muster_model::DrainRules;
 use muster_runtime::supervisor::Supervisor;
 
 const TABLES: [[&str; 2]; 3] = [["arp", NAME], ["ip", NAME], ["ip6", NAME]];
@@ -28,34 +28,34 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The rules for one address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Handover {
+pub(super) struct Drain {
     pub(super) interface: Option<Interface>,
-    pub(super) rules: HandoverRules,
+    pub(super) rules: DrainRules,
 }
 
-type Handovers = BTreeMap<IpAddr, Handover>;
+type Drains = BTreeMap<IpAddr, Drain>;
 
 /// Handle of the task, which ends when this is dropped.
 pub(super) struct Firewall {
-    wanted: watch::Sender<Option<Handovers>>,
+    wanted: watch::Sender<Option<Drains>>,
     /// The last attempt, and whether it has failed.
-    applied: watch::Receiver<(Handovers, bool)>,
+    applied: watch::Receiver<(Drains, bool)>,
 }
 
 impl Firewall {
     pub(super) fn start(pool_address: Ipv4Addr, supervisor: &Supervisor) -> Self {
         let (wanted, changes) = watch::channel(None);
         let (results, applied) = watch::channel(Default::default());
-        supervisor.spawn_until_stop("handover rules", run(pool_address, changes, results));
+        supervisor.spawn_until_stop("drain rules", run(pool_address, changes, results));
         Self { wanted, applied }
     }
 
-    pub(super) fn set(&self, handovers: Handovers) {
-        send_if_changed(&self.wanted, Some(handovers));
+    pub(super) fn set(&self, drains: Drains) {
+        send_if_changed(&self.wanted, Some(drains));
     }
 
     /// Returns the last rules for an address, and whether they have failed. Then it moves without them.
-    pub(super) fn applied(&self, address: IpAddr) -> (HandoverRules, bool) {
+    pub(super) fn applied(&self, address: IpAddr) -> (DrainRules, bool) {
         let (all, has_failed) = &*self.applied.borrow();
         (all.get(&address).map(|one| one.rules).unwrap_or_default(), *has_failed)
     }
@@ -63,8 +63,8 @@ impl Firewall {
 
 async fn run(
     pool_address: Ipv4Addr,
-    mut changes: watch::Receiver<Option<Handovers>>,
-    results: watch::Sender<(Handovers, bool)>,
+    mut changes: watch::Receiver<Option<Drains>>,
+    results: watch::Sender<(Drains, bool)>,
 ) {
     let (mut writer, mut tables) = (Writer::default(), <[OptionalTable; 3]>::default());
     let mut interval = Duration::MAX;
@@ -99,7 +99,7 @@ pub(super) async fn remove() {
     }
 }
 
-fn hiding(name: [&'static str; 2], all: &Handovers) -> Ruleset {
+fn hiding(name: [&'static str; 2], all: &Drains) -> Ruleset {
     let mut rules = Vec::new();
     for (address, one) in
         all.iter().filter(|(address, one)| address.is_ipv4() && one.rules.is_hidden)
@@ -114,7 +114,7 @@ fn hiding(name: [&'static str; 2], all: &Handovers) -> Ruleset {
     table.finish()
 }
 
-fn forwarding(name: [&'static str; 2], all: &Handovers, pool_address: Ipv4Addr) -> Ruleset {
+fn forwarding(name: [&'static str; 2], all: &Drains, pool_address: Ipv4Addr) -> Ruleset {
     let (ip, mut rules, mut sources) = (name[0], Vec::new(), Vec::new());
     for (address, one) in all.iter().filter(|(address, _)| address.is_ipv4() == (ip == "ip")) {
         let unknown =
