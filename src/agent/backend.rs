@@ -17,8 +17,8 @@ use crate::hosts::setup;
 use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     CheckImages, ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged,
-    HostDetail, HostPlan, ImageKnown, ImagePolicy, InitRequest, JoinRequest, LeaveRequest,
-    LeaveResponse, LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved,
+    HostDetail, HostPlan, HostSummary, ImageKnown, ImagePolicy, InitRequest, JoinRequest,
+    LeaveRequest, LeaveResponse, LogLine, LogsQuery, NetworkReport, NetworkView, OperatorRemoved,
     OperatorRequest, OperatorToken, OperatorView, OutdatedImages, PeerReport, PlanPreview,
     PlanQuery, Prediction, Principal, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest,
     RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionReader, RevisionView, SetWitness,
@@ -121,10 +121,10 @@ impl Backend for Agent {
         self.audit_denial(&principal.by(), action, error).await;
     }
 
-    async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
+    async fn nodes(&self) -> Result<Vec<HostSummary>, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
-        self.nodes_with_routes(&cluster).await
+        cluster.hosts_with_routes().await
     }
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
@@ -258,7 +258,7 @@ impl Backend for Agent {
     ) -> Result<Removal, ApiError> {
         let cluster = self.cluster()?;
         let (operation, dry_run) = (format!("node rm {}", request.host), request.dry_run);
-        let removal = self.remove_from(&cluster, request).await;
+        let removal = cluster.remove_from(request).await;
         if !dry_run {
             let id = removal.as_ref().map(|removal| removal.id.to_string());
             let changed =

@@ -82,11 +82,10 @@ impl Agent {
                 checked.map_err(|reason| refused(address, reason).hint(hint))?;
             }
             let previous = self.check_address(&cluster, &wanted).await?;
-            self.write_stored(&cluster, stored_name(address), Some(&wanted), |_| true).await?;
+            cluster.write_stored(stored_name(address), Some(&wanted), |_| true).await?;
             let held = await_holder(&cluster, &wanted).await;
             if held.is_err() {
-                self.write_stored(&cluster, stored_name(address), previous.as_ref(), |_| true)
-                    .await?;
+                cluster.write_stored(stored_name(address), previous.as_ref(), |_| true).await?;
                 await_release(&cluster, address).await?;
             }
             held
@@ -113,8 +112,7 @@ impl Agent {
             .map_err(|error| refused(address, &error).hint(error.hint()))?;
         let request =
             CheckFloating { address, probe: previous.is_none() && wanted.command.is_none() };
-        let (links, silent) =
-            self.call_all(cluster, check_here(&request), &request, RPC_TIMEOUT).await?;
+        let (links, silent) = cluster.call_all(check_here(&request), &request, RPC_TIMEOUT).await?;
         let mut reasons = BTreeMap::from_iter(silent.into_iter().map(|one| (one.host, one.reason)));
         for (host, link) in links.iter().filter(|(host, _)| is_allowed(wanted, host)) {
             if let FloatingLink::Reserved(reason) = link {

@@ -266,12 +266,12 @@ impl Agent {
                 false => (Part::Source, Part::ConfinedSource),
             };
             if source.settings.confined {
-                self.restrict_egress(&cluster, &app).await?;
+                cluster.restrict_egress(&app).await?;
             }
             // First, so that older hosts stop deploying with their own rights.
             self.remove_part(&cluster, other.stored_name(&app)).await?;
             let name = part.stored_name(&app);
-            let stored = self.write_stored(&cluster, name, Some(&source), |_| true).await?;
+            let stored = cluster.write_stored(name, Some(&source), |_| true).await?;
             self.git.wake();
             Ok((app, GitAccepted { request: number, stored }))
         };
@@ -325,7 +325,7 @@ impl Agent {
                     .is_ok_and(|now| now.last_request() == old.last_request())
             };
             let name = Part::Requests.stored_name(app);
-            let stored = self.write_stored(&cluster, name, Some(&requests), is_unchanged).await?;
+            let stored = cluster.write_stored(name, Some(&requests), is_unchanged).await?;
             if !stored.changed {
                 let message = format!("another request for app `{app}` arrived at the same time");
                 let error = ApiError::user(message).hint("try again");
@@ -359,7 +359,7 @@ impl Agent {
             if host == cluster.host {
                 return (host, self.git.checks());
             }
-            let checks = self.call(cluster, &host, &calls::GitChecks, STATUS_TIMEOUT).await;
+            let checks = cluster.call(&host, &calls::GitChecks, STATUS_TIMEOUT).await;
             (host, checks.unwrap_or_default())
         };
         let checks: BTreeMap<_, _> =

@@ -60,7 +60,7 @@ impl Agent {
             find(&view, &requested.host).map(|(_, host)| host.facts.name.clone())
         });
         let host = name.await??;
-        let (stored, alive) = if changed { self.replicate(cluster, delta).await? } else { (0, 0) };
+        let (stored, alive) = if changed { cluster.replicate(delta).await? } else { (0, 0) };
         Ok(HostChanged { host, changed, stored, alive })
     }
 }

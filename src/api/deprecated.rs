@@ -106,6 +106,11 @@ pub(crate) mod api {
         PinnedReplica as Stays, Principal as Asker, RolloutDecision as Decided,
         ServiceConnections as HandedOutTo, SkippedRunView as LeftOutView, StatResponse as Looked,
     };
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::{
+        DeviceView as NodeDevice, HostSummary as Node, InventoryView as NodeInventory,
+    };
 }
 
 pub(crate) mod access {

@@ -34,15 +34,15 @@ use bytes::Bytes;
 
 pub use self::recovery::{FakeRecovery, SavedApp};
 pub use self::state::FakeState;
-use self::views::{changes, detail, drain_plan, host_id, index_of, node};
+use self::views::{changes, detail, drain_plan, host_at, host_id, index_of};
 use super::{
     Action, ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     Change, ClusterEvent, Difference, ErrorKind, EventsQuery, FollowItem, HostChange, HostChanged,
-    HostDetail, HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse,
-    LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest,
-    OperatorToken, OperatorView, PeerReport, PlanPreview, PlanQuery, Principal, Removal,
-    RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView,
-    Status, SubmitRequest, Submitted, Token, TokenRequest, WitnessView,
+    HostDetail, HostPlan, HostSummary, ImageKnown, InitRequest, JoinRequest, LeaveRequest,
+    LeaveResponse, LogLine, LogsQuery, NetworkReport, NetworkView, OperatorRemoved,
+    OperatorRequest, OperatorToken, OperatorView, PeerReport, PlanPreview, PlanQuery, Principal,
+    Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport,
+    RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest, WitnessView,
 };
 use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_model::{AppName, HostId, Intent, ReplicaId, SealedRevision};
@@ -220,8 +220,8 @@ impl Backend for FakeBackend {
         self.state().refused.push((principal.clone(), action.to_owned()));
     }
 
-    async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
-        Ok(views::nodes(&*self.require_cluster()?))
+    async fn nodes(&self) -> Result<Vec<HostSummary>, ApiError> {
+        Ok(views::host_list(&*self.require_cluster()?))
     }
 
     async fn remove_node(
@@ -283,13 +283,13 @@ impl Backend for FakeBackend {
         let index = index_of(host)?;
         let (leaving, stays) = drain_plan(&state, index);
         let requested = state.host_changes.last().and_then(|change| change.availability);
-        let moves = requested.is_some_and(|requested| requested != node(index).availability);
+        let moves = requested.is_some_and(|requested| requested != host_at(index).availability);
         let polls = if moves { state.host_looks } else { usize::MAX };
         let leaving = leaving.into_iter().skip(polls).collect();
         state.host_looks += 1;
-        let node = node(index);
+        let node = host_at(index);
         let availability = requested.unwrap_or(node.availability);
-        let node = Node { availability, ..node };
+        let node = HostSummary { availability, ..node };
         Ok(HostDetail { node, replicas: Vec::new(), leaving, stays })
     }
 
@@ -297,7 +297,7 @@ impl Backend for FakeBackend {
         let state = self.require_cluster()?;
         let index = index_of(&change.host)?;
         let host = HOSTS[index].to_owned();
-        if change.availability == Some(node(index).availability) {
+        if change.availability == Some(host_at(index).availability) {
             return Ok(HostPlan { host, ..HostPlan::default() });
         }
         let (leaving, stays) = drain_plan(&state, index);
@@ -323,7 +323,7 @@ impl Backend for FakeBackend {
     ) -> Result<HostChanged, ApiError> {
         let mut state = self.record_change(principal)?;
         let index = index_of(&change.host)?;
-        let changed = change.availability != Some(node(index).availability);
+        let changed = change.availability != Some(host_at(index).availability);
         state.host_changes.push(change);
         state.host_looks = 0;
         Ok(HostChanged { host: HOSTS[index].to_owned(), changed, stored: 2, alive: 3 })

@@ -5,8 +5,6 @@ pub mod files;
 pub mod listing;
 pub mod output;
 
-/// The app in the labels of its containers and temporary volumes. No app can have this name.
-pub const APP: &str = "muster.backup";
 /// Cache of the repository's metadata in the container.
 pub const CACHE_PATH: &str = "/cache";
 /// Precedes the path of a managed folder in snapshots. No volume or app can have this name.

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::{ClusterBackups, Finding, Node, WebAddressesView};
+use muster_api::{ClusterBackups, Finding, HostSummary, WebAddressesView};
 use muster_runtime::version::Version;
 
 /// Reports hosts with different versions or commits of muster.
-pub fn judge_versions(nodes: &[Node]) -> Finding {
+pub fn judge_versions(hosts: &[HostSummary]) -> Finding {
     let mut builds: BTreeMap<Version, Vec<&str>> = BTreeMap::new();
-    for node in nodes {
-        builds.entry(node.build()).or_default().push(&node.name);
+    for host in hosts {
+        builds.entry(host.build()).or_default().push(&host.name);
     }
     if let (1, Some((build, _))) = (builds.len(), builds.first_key_value()) {
         return Finding::ok("versions", format!("all hosts run muster {build}"));

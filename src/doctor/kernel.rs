@@ -1,6 +1,7 @@
 //! Kernel limits that busy hosts can exhaust, and the settings that are safe to change.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 

@@ -15,7 +15,7 @@ use super::kernel::{self, Limit, setting};
 use super::subject::{AgentState, Subject};
 use muster_api::Finding;
 use muster_docker::api::{DockerApi, EngineReport};
-use muster_docker::{EngineError, EngineInfo};
+use muster_docker::{Engine, EngineError, EngineInfo};
 use muster_model::{Overlay, PortMode, Protocol, PublishedPort};
 use muster_network::NetworkError;
 use muster_runtime::telemetry::chain;

@@ -1,7 +1,7 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
 use super::network::HIGH_LATENCY_HINT;
-use muster_api::{Finding, Liveness, Node, PeerReport, TunnelReport};
+use muster_api::{Finding, HostSummary, Liveness, PeerReport, TunnelReport};
 
 /// Clock difference that makes logs and events hard to correlate. No decision depends on it.
 const SKEW_MAX_MS: u64 = 1_000;
@@ -25,22 +25,22 @@ pub fn judge(reports: &[PeerReport]) -> Vec<Finding> {
 }
 
 /// Returns a problem for each host whose agent cannot write its state, and for each part that an agent cannot process.
-pub fn judge_stores(nodes: &[Node]) -> Vec<Finding> {
-    let failing = nodes.iter().filter(|node| node.state_disk_failing);
-    let unwritten = |node: &Node| {
+pub fn judge_stores(hosts: &[HostSummary]) -> Vec<Finding> {
+    let failing = hosts.iter().filter(|host| host.state_disk_failing);
+    let unwritten = |host: &HostSummary| {
         Finding::problem(
             "state",
-            format!("the agent on `{}` cannot write its state", node.name),
+            format!("the agent on `{}` cannot write its state", host.name),
             "free some space on the disk of its data directory, or remount it writable; until \
              then, that host rejects changes",
         )
     };
     let parts =
-        nodes.iter().flat_map(|node| node.state_problems.iter().map(move |what| (node, what)));
-    let unprocessed = |(node, what): (&Node, &String)| {
+        hosts.iter().flat_map(|host| host.state_problems.iter().map(move |what| (host, what)));
+    let unprocessed = |(host, what): (&HostSummary, &String)| {
         Finding::problem(
             "state",
-            format!("the agent on `{}` {what}", node.name),
+            format!("the agent on `{}` {what}", host.name),
             "update muster on that host; if that does not help, report a bug with the agent's log. \
              No data was deleted",
         )
@@ -49,12 +49,12 @@ pub fn judge_stores(nodes: &[Node]) -> Vec<Finding> {
 }
 
 /// Returns a problem for each reason why a host does not serve sites.
-pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
+pub fn judge_ingress(hosts: &[HostSummary]) -> Vec<Finding> {
     let remedy = "stop the other program, or correct the setting";
     let mut findings = Vec::new();
-    for node in nodes {
-        for problem in &node.ingress_problems {
-            let found = format!("`{}` does not serve all sites: {problem}", node.name);
+    for host in hosts {
+        for problem in &host.ingress_problems {
+            let found = format!("`{}` does not serve all sites: {problem}", host.name);
             findings.push(Finding::problem("web addresses", found, remedy));
         }
     }

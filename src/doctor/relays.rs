@@ -1,16 +1,16 @@
 //! Explains why packets between two hosts are relayed, and what would make the path direct. Pure.
 
-use muster_api::{Finding, HostPaths, NetworkReport, Node, RouterReport};
+use muster_api::{Finding, HostPaths, HostSummary, NetworkReport, RouterReport};
 
 /// Returns a warning for each host that this one only reaches through another.
-pub fn judge_routes(nodes: &[Node]) -> Vec<Finding> {
-    let Some(this) = nodes.iter().find(|node| node.this) else { return Vec::new() };
-    let finding = |node: &Node| {
-        let via = node.route.as_ref()?.via.as_ref()?;
+pub fn judge_routes(hosts: &[HostSummary]) -> Vec<Finding> {
+    let Some(this) = hosts.iter().find(|host| host.this) else { return Vec::new() };
+    let finding = |host: &HostSummary| {
+        let via = host.route.as_ref()?.via.as_ref()?;
         let remedy = "run `muster doctor --network` to see what would make the path direct";
-        Some(Finding::warning("relays", relayed(&this.name, &node.name, via), remedy))
+        Some(Finding::warning("relays", relayed(&this.name, &host.name, via), remedy))
     };
-    nodes.iter().filter_map(finding).collect()
+    hosts.iter().filter_map(finding).collect()
 }
 
 /// Returns a warning for each pair of hosts with a relayed path.

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::restic::APP;
 use crate::disk::blocking;
 use crate::storage::{Storage, TEMP_INFIX, plain_folder};
 use muster_docker::CreateVolume;
 use muster_model::VolumeSpec;
 
+/// The app in the labels of temporary volumes, and of restic's containers. No app can have this name.
+pub const APP: &str = "muster.backup";
 /// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
 const KEY: &str = "muster:temporary";
 

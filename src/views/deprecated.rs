@@ -21,6 +21,10 @@ pub(crate) mod views {
     use muster_model::AppName;
 
     #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::host_list::host_list as nodes;
+
+    #[doc(hidden)]
     #[deprecated = "use `ApiError::unknown_app`"]
     pub fn unknown_app(_: &State, app: &AppName) -> ApiError {
         ApiError::unknown_app(app)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{nodes, preview, replicas_on};
+use crate::{host_list, preview, replicas_on};
 use muster_api::{
     Action, ApiError, Change, ErrorKind, HostChange, HostDetail, HostPlan, PinnedReplica,
     did_you_mean,
@@ -220,7 +220,7 @@ pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDet
     leaving.extend(out.map(|((replica, _), _)| (*replica).clone()));
     let to_leave = outcomes.iter().filter(|(_, outcome)| outcome.leaves());
     leaving.extend(to_leave.map(|(replica, _)| replica.clone()));
-    let node = nodes(core).into_iter().find(|node| node.id == *id);
+    let node = host_list(core).into_iter().find(|node| node.id == *id);
     let node = node.ok_or_else(|| ApiError::cluster("bug: a known host is not listed"))?;
     Ok(HostDetail {
         replicas: replicas_on(core, &node.name, wall),

@@ -1,6 +1,6 @@
 //! GPUs and generic resources of a host, with their reservations. Pure.
 
-use muster_api::{NodeDevice, NodeInventory, Reserved};
+use muster_api::{DeviceView, InventoryView, Reserved};
 use muster_logic::placement::schedule::Load;
 use muster_logic::view::{ClusterView, HostView};
 use muster_model::{HostDevice, HostId};
@@ -11,14 +11,14 @@ pub(super) fn inventory(
     load: &Load,
     id: &HostId,
     host: &HostView<'_>,
-) -> NodeInventory {
+) -> InventoryView {
     let occupant = |device: &HostDevice| {
         let all = view.plans.values().flat_map(|plan| &plan.assignments);
         let mut on_host = all.filter(|a| a.host == *id);
         let occupant = on_host.find(|a| a.devices.iter().flatten().any(|held| *held == device.id));
         occupant.map(|assignment| assignment.replica.clone())
     };
-    let devices = host.facts.inventory.devices.iter().map(|device| NodeDevice {
+    let devices = host.facts.inventory.devices.iter().map(|device| DeviceView {
         id: device.id.clone(),
         driver: device.driver.clone(),
         class: device.class.clone(),
@@ -29,5 +29,5 @@ pub(super) fn inventory(
     let resources = resources.map(|(kind, all)| {
         (kind.to_owned(), Reserved { reserved: load.reserved_of(id, kind), all })
     });
-    NodeInventory { devices: devices.collect(), resources: resources.collect() }
+    InventoryView { devices: devices.collect(), resources: resources.collect() }
 }

@@ -10,12 +10,12 @@ pub mod egress;
 mod errors;
 pub mod failback;
 pub mod history;
+mod host_list;
 pub mod hosts;
 pub mod ingress;
 mod inventory;
 pub mod missing_data;
 pub mod networks;
-mod nodes;
 pub mod preview;
 pub mod protection;
 mod reachability;
@@ -38,7 +38,7 @@ use self::completion::{
     monitored_services, rollout_progress, stuck_networks,
 };
 pub use self::errors::{revision_error, too_old};
-pub use self::nodes::nodes;
+pub use self::host_list::host_list;
 use self::replicas::{
     failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_reason, waiting_view,
 };

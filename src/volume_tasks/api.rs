@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use muster_api::client::ClientError::Refused;
 use muster_api::client::{Client, ClientError};
 use muster_api::{
-    Backend, ClusterVolumes, CopyVolume, MovePlan, Node, PlanMove, PlanPreview, PlanQuery,
+    Backend, ClusterVolumes, CopyVolume, HostSummary, MovePlan, PlanMove, PlanPreview, PlanQuery,
     Principal, VolumeCopied,
 };
 use muster_model::{AppName, SealedRevision};
@@ -47,7 +47,7 @@ impl Api<'_> {
         }
     }
 
-    pub(crate) async fn nodes(self) -> Result<Vec<Node>, ClientError> {
+    pub(crate) async fn nodes(self) -> Result<Vec<HostSummary>, ClientError> {
         match self {
             Self::Client(client) => client.nodes().await,
             Self::Backend(backend, _) => backend.nodes().await.map_err(Refused),

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use crate::api::Api;
 use crate::move_set::{MoveSet, MovedVolume};
 use muster_api::cause::Cause;
-use muster_api::client::ClientError::Refused;
+use muster_api::client::ClientError::{self, Refused};
 use muster_api::{
-    Advice, ApiError, ClusterVolumes, CopyVolume, MovePlan, MoveScope, MoveStatus, Node,
+    Advice, ApiError, ClusterVolumes, CopyVolume, HostSummary, MovePlan, MoveScope, MoveStatus,
     PlanPreview, SubmitRequest, VolumeCopied, did_you_mean, edits,
 };
 use muster_logic::volumes::moves;
@@ -30,9 +30,9 @@ pub struct VolumeMove<'a> {
     /// All apps that use the data.
     pub apps: BTreeSet<AppName>,
     /// The host with the data.
-    pub from: Node,
+    pub from: HostSummary,
     /// The new host. If it is the same, the order cancels an earlier move.
-    pub to: Node,
+    pub to: HostSummary,
     api: Api<'a>,
     volume: &'a str,
     moved: MoveSet,
@@ -43,12 +43,15 @@ pub struct VolumeMove<'a> {
 impl<'a> VolumeMove<'a> {
     /// Finds what moves with a volume. Fails if it or one of its services cannot move.
     pub async fn find(api: Api<'a>, volume: &'a str, host: &str) -> Result<Self, ClientError> {
-        let (before, nodes) = (api.volumes().await?, api.nodes().await?);
+        let (before, hosts) = (api.volumes().await?, api.nodes().await?);
         let find = |name: &str| {
-            nodes.iter().find(|node| node.name == name || node.id.as_str() == name).cloned()
+            hosts
+                .iter()
+                .find(|summary| summary.name == name || summary.id.as_str() == name)
+                .cloned()
         };
         let to = find(host).ok_or_else(|| {
-            let known = nodes.iter().map(|node| node.name.as_str());
+            let known = hosts.iter().map(|summary| summary.name.as_str());
             let hint = did_you_mean(host, known, "run `muster host ls` to see all hosts");
             refusal(format!("there is no host `{host}`"), hint)
         })?;

@@ -654,7 +654,7 @@ fn gang_is_all_or_nothing_when_hosts_die() {
 
 #[test]
 fn gang_restarts_up_to_its_limit_when_members_fail() {
-    let faults = run_seeds("a_gang_begins_again", gangs::members_fail, &[1, 3]);
+    let faults = run_seeds("a_gang_begins_again", gangs::workers_fail, &[1, 3]);
     faults.require(&[("gangs", faults.gangs)]);
 }
 

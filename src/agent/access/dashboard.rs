@@ -60,7 +60,7 @@ impl Dashboard for Agent {
             }
             None => {
                 let (name, exists) = (Settings::name(), |state: &_| Settings::of(state).is_some());
-                let removed = self.write_stored(&cluster, name, None::<&()>, exists).await;
+                let removed = cluster.write_stored(name, None::<&()>, exists).await;
                 ("dashboard disable", String::new(), removed)
             }
         };
@@ -122,7 +122,7 @@ async fn enable(
     }
     local::ensure_authority(agent, cluster, &served.names).await?;
     let epoch = old.map_or_else(secret::create, |old| old.epoch);
-    agent.write_stored(cluster, Settings::name(), Some(&Settings { served, epoch }), |_| true).await
+    cluster.write_stored(Settings::name(), Some(&Settings { served, epoch }), |_| true).await
 }
 
 async fn revoke(agent: &Agent, cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {

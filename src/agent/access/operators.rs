@@ -133,7 +133,7 @@ impl Agent {
         let operator = Operator { name: name.clone(), role, invited_by, since };
         let event = Event::LetIn(id.clone(), operator);
         let delta = cluster.changes.apply(event).await.map_err(refused)?;
-        self.replicate(cluster, delta).await.map_err(refused)?;
+        cluster.replicate(delta).await.map_err(refused)?;
         tracing::info!(%id, name, %role, %address, "admitting a person");
         Ok(encode(&Greeting { members }))
     }
@@ -179,7 +179,7 @@ impl Agent {
         // Revoke what belongs to the name first: the command cannot be retried once the operator is removed.
         self.revoke_roles(cluster, &name).await?;
         end_sessions(self, cluster, &name).await?;
-        let (stored, alive) = self.revoke_key(cluster, id.clone()).await?;
+        let (stored, alive) = cluster.revoke_key(id.clone()).await?;
         tokens::deploy::forget(self, cluster, &id).await?;
         tracing::warn!(%id, name, "removed a person from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })

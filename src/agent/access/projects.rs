@@ -114,7 +114,7 @@ impl Agent {
         check_app(app)?;
         let name = app.clone();
         let differs = move |state: &State| project_egress(state, &name) != Some(egress);
-        let stored = self.write_egress(cluster, app, egress, differs).await?;
+        let stored = cluster.write_egress(app, egress, differs).await?;
         let app = app.clone();
         let query = move |core: &Core| {
             let notes = match egress {
@@ -140,7 +140,7 @@ impl Agent {
         let mut notes = cluster.core.query(check).await??;
         // Before the role exists. Viewers run no code, so their role must not cut off a running app.
         if role >= Some(ProjectRole::Deployer) {
-            notes.extend(self.restrict_egress(cluster, app).await?);
+            notes.extend(cluster.restrict_egress(app).await?);
             let app = app.clone();
             let hidden =
                 move |core: &Core| exposure::advice(core.state(), core.state().winner(&app)?);
@@ -164,7 +164,7 @@ impl Agent {
         let entry =
             role.map(|role| ProjectEntry::Role { app: app.clone(), name: name.clone(), role });
         let differs = move |state: &State| roles_of(state, &name).get(&app).copied() != role;
-        self.write_stored(cluster, key, entry.as_ref(), differs).await
+        cluster.write_stored(key, entry.as_ref(), differs).await
     }
 
     /// Revokes all roles of a name, so that nobody inherits them with the name.
@@ -192,8 +192,7 @@ impl Agent {
         }
         let entry = (!limits.is_empty()).then(|| ProjectEntry::Limits { app: app.clone(), limits });
         let key = ProjectEntry::limits_name(app);
-        let stored =
-            self.write_stored(cluster, key, entry.as_ref(), move |_| limits != before).await?;
+        let stored = cluster.write_stored(key, entry.as_ref(), move |_| limits != before).await?;
         if request.set.volume_size.is_some() {
             self.measure_volumes_or_warn(cluster).await;
         }

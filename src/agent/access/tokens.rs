@@ -100,7 +100,7 @@ impl Agent {
         local: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
         request: &impl PeerCall<Response = Vec<TokenView>>,
     ) -> Result<ClusterTokens, ApiError> {
-        let (hosts, silent) = self.call_all(cluster, local, request, RPC_TIMEOUT).await?;
+        let (hosts, silent) = cluster.call_all(local, request, RPC_TIMEOUT).await?;
         let tokens = hosts.into_iter().flat_map(|(_, tokens)| tokens).collect();
         Ok(ClusterTokens { tokens, silent })
     }
@@ -147,8 +147,7 @@ impl Agent {
         let (alive, is_alone) = cluster.core.query(query).await?;
         let request = calls::CheckToken(Box::new(token));
         let others = alive.iter().filter(|host| **host != cluster.host).take(N_WITNESSES);
-        let answers =
-            join_all(others.map(|host| self.call(cluster, host, &request, RPC_TIMEOUT))).await;
+        let answers = join_all(others.map(|host| cluster.call(host, &request, RPC_TIMEOUT))).await;
         let mut is_connected = false;
         for answer in answers {
             match answer {

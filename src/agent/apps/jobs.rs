@@ -97,7 +97,7 @@ impl Agent {
             check_runnable(core, &name, &service)
         });
         let name = name.await??;
-        self.check_run_ports(cluster, &app, &of, &variant.extras).await?;
+        cluster.check_run_ports(&app, &of, &variant.extras).await?;
         let number =
             self.call_coordinator(cluster, principal, &app, RunAction::Run { of, variant }).await?;
         let me = cluster.host.clone();
@@ -158,7 +158,7 @@ impl Agent {
             Ok((Some(Event::Asked(app_name, RunRequest { number, wish, by })), number))
         });
         let (number, delta) = applied.await?;
-        self.replicate(cluster, delta).await?;
+        cluster.replicate(delta).await?;
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
             let (name, me) = (app.clone(), cluster.host.clone());

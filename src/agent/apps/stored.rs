@@ -64,7 +64,7 @@ impl StoredFiles for Agent {
         let change =
             cluster.core.query(move |core| next_change(core.state(), request, now)).await?;
         let result = match change {
-            Ok(changes) => self.change_stored(&cluster, changes.into_iter().collect()).await,
+            Ok(changes) => cluster.change_stored(changes.into_iter().collect()).await,
             Err(error) => Err(error),
         };
         self.audited(principal, what, result).await
@@ -78,18 +78,17 @@ impl StoredFiles for Agent {
         let cluster = self.cluster()?;
         let what = format!("{} rm {}", request.kind, request.names.join(" "));
         let result = match cluster.core.query(move |core| removals(core.state(), request)).await? {
-            Ok(changes) => self.change_stored(&cluster, changes).await,
+            Ok(changes) => cluster.change_stored(changes).await,
             Err(error) => Err(error),
         };
         self.audited(principal, what, result).await
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Writes changes here and to the disk of another host.
     pub(crate) async fn change_stored(
         &self,
-        cluster: &Cluster,
         changes: Vec<StoredChange>,
     ) -> Result<StoredChanged, ApiError> {
         if changes.is_empty() {
@@ -99,9 +98,9 @@ impl Agent {
         for change in changes {
             written
                 .records
-                .extend(cluster.changes.apply(Event::Stored(Box::new(change))).await?.records);
+                .extend(self.changes.apply(Event::Stored(Box::new(change))).await?.records);
         }
-        let (stored, alive) = self.replicate(cluster, written).await?;
+        let (stored, alive) = self.replicate(written).await?;
         Ok(StoredChanged { changed: true, stored, alive })
     }
 
@@ -109,7 +108,6 @@ impl Agent {
     /// missing.
     pub(crate) async fn with_stored(
         &self,
-        cluster: &Cluster,
         revision: SealedRevision,
     ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
         if !files(&revision).any(|(_, file)| lacks_content(file)) {
@@ -121,7 +119,7 @@ impl Agent {
             let missing = fill(core.state(), &mut filled);
             Ok((SealedRevision::new(filled), missing))
         };
-        cluster.core.on_snapshot(fill).await?
+        self.core.on_snapshot(fill).await?
     }
 }
 

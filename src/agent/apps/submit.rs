@@ -129,11 +129,11 @@ impl Agent {
         }
         let app = &request.revision.app;
         if principal.member().is_some() {
-            self.record_sharing(cluster, app).await?;
+            cluster.record_sharing(app).await?;
         }
         let submitted = self.submit_persistently(cluster, principal, &request).await?;
         if is_from_file && principal.member().is_none() && request.revision.intent == Intent::Run {
-            self.end_sharing(cluster, app).await;
+            cluster.end_sharing(app).await;
         }
         Ok(submitted)
     }
@@ -213,8 +213,8 @@ impl Agent {
             };
             cluster.core.query(check).await??;
         }
-        let revision = self.with_digests(cluster, revision).await?;
-        let (revision, missing) = self.with_stored(cluster, revision).await?;
+        let revision = cluster.with_digests(revision).await?;
+        let (revision, missing) = cluster.with_stored(revision).await?;
         let (revision, unset) = cluster.with_variables(principal, revision, from.clone()).await?;
         let (revision, unusable, tags) = self.resolve(cluster, principal, revision).await?;
         // A refusal must not tell a viewer how long the secrets are.
@@ -314,7 +314,7 @@ impl Agent {
         cluster: &Cluster,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        self.detect_proxies(cluster, &request.revision).await?;
+        cluster.detect_proxies(&request.revision).await?;
         let app = request.revision.app.clone();
         let wall = cluster.core.now().wall;
         let next = move |core: &Core| {
@@ -332,7 +332,7 @@ impl Agent {
         let delta = Delta { records, revisions: vec![revision.clone()] };
         let span = spans::rollout(&app, revision.id());
         span.in_scope(|| tracing::info!(changed, "accepted the revision as coordinator"));
-        let (stored, alive) = self.replicate(cluster, delta).instrument(span).await?;
+        let (stored, alive) = cluster.replicate(delta).instrument(span).await?;
         let (id, sequence) = (revision.id().clone(), revision.sequence);
         Ok(Submitted { revision: id, sequence, changed, stored, alive })
     }
@@ -350,7 +350,7 @@ impl Agent {
         let requested = revision.clone();
         let (limits, ports, fixed, images) = tokio::try_join!(
             self.exceeded_limits(cluster, revision),
-            self.port_refusals(cluster, revision),
+            cluster.port_refusals(revision),
             cluster.core.on_snapshot(move |core| {
                 let old = templates::check(&core.view(), &requested)
                     .or_else(|| concurrency::check(&core.view(), &requested))

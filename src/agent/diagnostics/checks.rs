@@ -95,7 +95,7 @@ impl Agent {
         request: &impl PeerCall<Response = Vec<Finding>>,
     ) -> Result<Vec<Finding>, ApiError> {
         let local = async { Ok(local.await) };
-        let (hosts, silent) = self.call_all(cluster, local, request, CHECK_TIMEOUT).await?;
+        let (hosts, silent) = cluster.call_all(local, request, CHECK_TIMEOUT).await?;
         let found = hosts.into_iter().flat_map(|(host, findings)| {
             findings.into_iter().map(move |finding| finding.on(&host))
         });
@@ -118,7 +118,7 @@ impl Agent {
         };
         let (mut findings, resolver, traffic) = tokio::join!(
             muster_doctor::examine(&subject),
-            self.probe_resolver(cluster),
+            cluster.probe_resolver(),
             traffic::check_traffic(cluster)
         );
         findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);

@@ -8,7 +8,6 @@ use futures_util::{StreamExt, stream};
 use super::dns_check;
 use super::peers::{micros, routes, tunnel};
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{
     ApiError, HostPaths, NetworkReport, PathReport, PathResults, ResolverReport, RoundTrips,
@@ -39,22 +38,22 @@ struct Target {
     pool_address: Ipv4Addr,
 }
 
-impl Agent {
+impl Cluster {
     /// Returns the results of all hosts, each for its own paths. Skips dead hosts.
     ///
     /// # Errors
     ///
     /// When the agent is stopping.
-    pub(crate) async fn probe_network(&self, cluster: &Cluster) -> Result<NetworkReport, ApiError> {
-        let mut hosts = cluster.core.query(hosts).await?;
+    pub(crate) async fn probe_network(&self) -> Result<NetworkReport, ApiError> {
+        let mut hosts = self.core.query(hosts).await?;
         let calls = hosts.iter().map(|(id, report)| async move {
-            if *id == cluster.host {
-                return self.probe_paths(cluster).await.map_err(|error| error.message);
+            if *id == self.host {
+                return self.probe_paths().await.map_err(|error| error.message);
             }
             if report.liveness == Liveness::Dead {
                 return Err("it is considered dead and was not contacted".to_owned());
             }
-            let found = self.call(cluster, id, &calls::Paths, PEER_TIMEOUT).await;
+            let found = self.call(id, &calls::Paths, PEER_TIMEOUT).await;
             found.map_err(|error| ApiError::from(error).message)
         });
         let found = futures_util::future::join_all(calls).await;
@@ -66,48 +65,42 @@ impl Agent {
         }
         let mut hosts: Vec<HostPaths> = hosts.into_iter().map(|(_, report)| report).collect();
         hosts.sort_by(|a, b| a.host.cmp(&b.host));
-        Ok(NetworkReport { overlay: cluster.settings.overlay, hosts })
+        Ok(NetworkReport { overlay: self.settings.overlay, hosts })
     }
 
     /// Tests the paths from this host.
-    pub(crate) async fn probe_paths(&self, cluster: &Cluster) -> Result<PathResults, ApiError> {
+    pub(crate) async fn probe_paths(&self) -> Result<PathResults, ApiError> {
         // The semaphore is never closed.
-        let _guard = cluster.path_test_permits.acquire().await;
-        let targets = cluster.core.query(targets).await?;
-        let mut routes = routes(cluster).await?;
+        let _guard = self.path_test_permits.acquire().await;
+        let targets = self.core.query(targets).await?;
+        let mut routes = routes(self).await?;
         let paths = stream::iter(targets).map(move |target| {
             let route = routes.remove(&target.host);
-            self.probe_path(cluster, target, route)
+            self.probe_path(target, route)
         });
         let paths = paths.buffer_unordered(CONCURRENCY).collect::<Vec<_>>();
-        let (mut paths, resolver) = tokio::join!(paths, self.probe_resolver(cluster));
+        let (mut paths, resolver) = tokio::join!(paths, self.probe_resolver());
         paths.sort_by(|a, b| a.to.cmp(&b.to));
-        Ok(PathResults { paths, resolver, router: router(&cluster.addresses.borrow()) })
+        Ok(PathResults { paths, resolver, router: router(&self.addresses.borrow()) })
     }
 
     /// Tests this host's DNS resolver.
-    pub(crate) async fn probe_resolver(&self, cluster: &Cluster) -> ResolverReport {
-        dns_check::report(resolver_address(cluster.settings.subnet)).await
+    pub(crate) async fn probe_resolver(&self) -> ResolverReport {
+        dns_check::report(resolver_address(self.settings.subnet)).await
     }
 
-    async fn probe_path(
-        &self,
-        cluster: &Cluster,
-        target: Target,
-        route: Option<RouteReport>,
-    ) -> PathReport {
-        let from = resolver_address(cluster.settings.subnet);
+    async fn probe_path(&self, target: Target, route: Option<RouteReport>) -> PathReport {
+        let from = resolver_address(self.settings.subnet);
         let to = target.pool_address;
         let probe =
             async { tokio::task::spawn_blocking(move || muster_network::probe(from, to)).await };
-        let (probed, (agent, agent_error)) =
-            tokio::join!(probe, self.ping_agent(cluster, &target.host));
+        let (probed, (agent, agent_error)) = tokio::join!(probe, self.ping_agent(&target.host));
         let (probed, error) = match probed {
             Ok(Ok(probed)) => (probed, None),
             Ok(Err(error)) => (PathMeasurement::default(), Some(error.to_string())),
             Err(error) => (PathMeasurement::default(), Some(error.to_string())),
         };
-        let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
+        let states = self.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
         let state = states.iter().find(|state| state.host == target.host);
         PathReport {
             to: target.name,
@@ -121,11 +114,11 @@ impl Agent {
         }
     }
 
-    async fn ping_agent(&self, cluster: &Cluster, host: &HostId) -> (RoundTrips, Option<String>) {
+    async fn ping_agent(&self, host: &HostId) -> (RoundTrips, Option<String>) {
         let mut times = Vec::new();
         for _ in 0..N_PINGS {
             let start = Instant::now();
-            match self.call(cluster, host, &calls::Clock, PING_TIMEOUT).await {
+            match self.call(host, &calls::Clock, PING_TIMEOUT).await {
                 Ok(_) => times.push(start.elapsed()),
                 // Further requests would also time out.
                 Err(error) => {

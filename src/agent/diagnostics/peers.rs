@@ -5,50 +5,51 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use muster_api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
+use muster_api::{ApiError, HostSummary, PeerReport, RouteReport, TunnelReport};
 use muster_logic::core::Core;
 use muster_model::HostId;
 use muster_network::overlay::{PeerState, Tunnels};
 use muster_swarm::{Path, Route};
 use muster_views as views;
 
-impl Agent {
+impl Cluster {
     /// Contacts every other host in parallel.
-    pub(crate) async fn probe_peers(&self, cluster: &Cluster) -> Result<Vec<PeerReport>, ApiError> {
-        if let Some(tunnels) = &cluster.tunnels {
+    pub(crate) async fn probe_peers(&self) -> Result<Vec<PeerReport>, ApiError> {
+        if let Some(tunnels) = &self.tunnels {
             tunnels.refresh().await;
         }
-        let states = cluster.tunnels.as_ref().map(Tunnels::states);
-        let mut others = cluster.core.query(others).await?;
+        let states = self.tunnels.as_ref().map(Tunnels::states);
+        let mut others = self.core.query(others).await?;
         for (host, report) in &mut others {
             let state = states.as_ref().and_then(|all| all.iter().find(|peer| peer.host == *host));
             report.tunnel = state.map(tunnel);
         }
-        let calls = others.into_iter().map(|(id, report)| self.report(cluster, id, report));
+        let calls = others.into_iter().map(|(id, report)| self.report(id, report));
         Ok(futures_util::future::join_all(calls).await)
     }
 
     /// Returns all hosts, each with the route to it.
-    pub(crate) async fn nodes_with_routes(&self, cluster: &Cluster) -> Result<Vec<Node>, ApiError> {
-        let mut routes = routes(cluster).await?;
-        let nodes = cluster.core.query(views::nodes).await?.into_iter();
-        Ok(nodes.map(|node| Node { route: routes.remove(&node.id), ..node }).collect())
+    pub(crate) async fn hosts_with_routes(&self) -> Result<Vec<HostSummary>, ApiError> {
+        let mut routes = routes(self).await?;
+        let hosts = self.core.query(views::host_list).await?.into_iter();
+        Ok(hosts
+            .map(|summary| HostSummary { route: routes.remove(&summary.id), ..summary })
+            .collect())
     }
 
-    async fn report(&self, cluster: &Cluster, host: HostId, mut report: PeerReport) -> PeerReport {
+    async fn report(&self, host: HostId, mut report: PeerReport) -> PeerReport {
         // The first response may include the time to connect.
-        let _ = self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await;
+        let _ = self.call(&host, &calls::Clock, RPC_TIMEOUT).await;
         let (sent, start) = (wall_millis(), Instant::now());
-        match self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await {
+        match self.call(&host, &calls::Clock, RPC_TIMEOUT).await {
             Ok(theirs) => {
                 let took = start.elapsed();
                 let ours = sent + u64::try_from(took.as_millis() / 2).unwrap_or_default();
                 report.skew_ms = Some(theirs.cast_signed().saturating_sub(ours.cast_signed()));
                 report.round_trip_us = u64::try_from(took.as_micros()).ok();
-                report.mtu = cluster.transport.mtu(&host);
+                report.mtu = self.transport.mtu(&host);
             }
             Err(error) => report.error = Some(ApiError::from(error).message),
         }

@@ -306,9 +306,7 @@ impl<'a> SyncRound<'a> {
         let is_current = move |state: &State| {
             records::current(state, &app_name).is_some_and(|now| now.source.number == number)
         };
-        self.agent
-            .write_stored(self.cluster, Part::Status.stored_name(app), Some(status), is_current)
-            .await?;
+        self.cluster.write_stored(Part::Status.stored_name(app), Some(status), is_current).await?;
         self.saved = status.clone();
         Ok(())
     }

@@ -54,7 +54,7 @@ pub(super) async fn create(
     let (name, hook) = (Webhook::stored_name(&url), Webhook::new(url, port));
     let key = name.clone();
     let is_new = move |state: &State| state.stored_info(&key).is_none();
-    let stored = agent.write_stored(cluster, name, Some(&hook), is_new).await?;
+    let stored = cluster.write_stored(name, Some(&hook), is_new).await?;
     if !stored.changed {
         return Err(ApiError::user("the repository already has a webhook")
             .hint("to get a new secret, remove it first with `muster git webhook rm URL`"));
@@ -139,7 +139,7 @@ async fn store_pushes(agent: &Agent, cluster: &Cluster, pushed: &watch::Sender<B
             let exists = move |state: &State| state.stored_info(&hook).is_some();
             // The next regular poll finds the commit anyway.
             if let Err(error) =
-                agent.write_stored(cluster, Push::stored_name(&url), Some(&push), exists).await
+                cluster.write_stored(Push::stored_name(&url), Some(&push), exists).await
             {
                 tracing::warn!(%error, url, "cannot store a push");
             }

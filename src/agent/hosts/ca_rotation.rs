@@ -107,7 +107,7 @@ impl Agent {
         let calls = behind.map(|(id, name, ..)| {
             let request = &request;
             async move {
-                match self.call(cluster, &id, request, RPC_TIMEOUT).await {
+                match cluster.call(&id, request, RPC_TIMEOUT).await {
                     Ok(_) => Some(id),
                     Err(error) => {
                         tracing::warn!(

@@ -30,7 +30,7 @@ impl Agent {
         let result = if plan.id == cluster.host {
             cluster.reboot(&boot_id).await
         } else {
-            let answer = self.call(cluster, &plan.id, &calls::Reboot(boot_id), TIMEOUT).await;
+            let answer = cluster.call(&plan.id, &calls::Reboot(boot_id), TIMEOUT).await;
             answer.map_err(ApiError::from)
         };
         let what = format!("node reboot {}", plan.host);

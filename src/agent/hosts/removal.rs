@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::errors::not_found;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::live_members;
 use crate::rpc::peer_call::PeerCall;
@@ -25,29 +24,25 @@ use muster_views::preview;
 /// Interval between attempts to notify removed hosts.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
 
-impl Agent {
+impl Cluster {
     /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
     /// of data.
-    pub(crate) async fn remove_from(
-        &self,
-        cluster: &Cluster,
-        request: RemoveRequest,
-    ) -> Result<Removal, ApiError> {
+    pub(crate) async fn remove_from(&self, request: RemoveRequest) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
-        let planned = cluster.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
+        let planned = self.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
         let (mut removal, volumes) = planned?;
         if !force {
             check_removable(&removal, &volumes)?;
             let id = removal.id.clone();
-            cluster.core.query(move |core| shares::check_removal(&core.view(), &id)).await??;
+            self.core.query(move |core| shares::check_removal(&core.view(), &id)).await??;
         }
         if dry_run {
             return Ok(removal);
         }
         let id = removal.id.clone();
-        cluster.core.query(move |core| shares::check_forced_removal(&core.view(), &id)).await??;
+        self.core.query(move |core| shares::check_forced_removal(&core.view(), &id)).await??;
         let id = removal.id.clone();
-        (removal.stored, removal.alive) = self.revoke_key(cluster, id.clone()).await?;
+        (removal.stored, removal.alive) = self.revoke_key(id.clone()).await?;
         removal.removed = true;
         tracing::warn!(host = %id, name = removal.name, "removed a host from the cluster");
         Ok(removal)
@@ -55,13 +50,9 @@ impl Agent {
 
     /// Permanently rejects the key of a host or operator on all hosts. Returns the number of hosts that have stored
     /// this, and of live hosts.
-    pub(crate) async fn revoke_key(
-        &self,
-        cluster: &Cluster,
-        id: HostId,
-    ) -> Result<(u32, u32), ApiError> {
-        let removal = cluster.changes.apply(Event::Removed(id)).await?;
-        self.replicate(cluster, removal).await
+    pub(crate) async fn revoke_key(&self, id: HostId) -> Result<(u32, u32), ApiError> {
+        let removal = self.changes.apply(Event::Removed(id)).await?;
+        self.replicate(removal).await
     }
 }
 

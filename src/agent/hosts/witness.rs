@@ -118,7 +118,7 @@ impl Agent {
             file = Some(encode(cluster, &settings)?);
             self.probe_witness(cluster, &settings, peer).await?;
         }
-        self.change_stored(cluster, vec![StoredChange { name: settings_name(), file }]).await?;
+        cluster.change_stored(vec![StoredChange { name: settings_name(), file }]).await?;
         Ok(location)
     }
 
@@ -136,7 +136,7 @@ impl Agent {
             for step in 0..PROBE_STEPS {
                 if let Some(peer) = peer.as_ref().filter(|_| step % 2 == 1) {
                     let call = ProbeWitness { settings: settings.clone(), probe, step };
-                    self.call(cluster, peer, &call, PEER_TIMEOUT).await?;
+                    cluster.call(peer, &call, PEER_TIMEOUT).await?;
                 } else {
                     witness.probe(probe, step).await.map_err(failed)?;
                 }

@@ -34,7 +34,7 @@ impl Images for Agent {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
         let cluster = self.cluster()?;
         let local = self.local_images(&cluster);
-        let (all, silent) = self.call_all(&cluster, local, &calls::Images, RPC_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &calls::Images, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, images)| HostImages { host, images });
         Ok(ClusterImages { hosts: hosts.collect(), silent })
     }
@@ -51,7 +51,7 @@ impl Images for Agent {
         };
         let call = calls::RemoveImages(request.clone());
         let local = self.remove_local_images(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &call, RPC_TIMEOUT).await?;
         let images = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
             self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
@@ -188,7 +188,7 @@ impl Agent {
         };
         let changes = cluster.core.query(change).await?;
         let changed = changes.is_some();
-        self.change_stored(cluster, changes.unwrap_or_default()).await?;
+        cluster.change_stored(changes.unwrap_or_default()).await?;
         Ok(PulledImage { reference, digest, changed })
     }
 

@@ -2,18 +2,16 @@
 //! decides which.
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_model::{Intent, SealedRevision};
 use muster_updates::source;
 use muster_views::preview::unseal;
 
-impl Agent {
+impl Cluster {
     /// Replaces the references of a Compose file with the images that they stand for.
     pub(crate) async fn with_digests(
         &self,
-        cluster: &Cluster,
         revision: SealedRevision,
     ) -> Result<SealedRevision, ApiError> {
         if revision.intent != Intent::Run {
@@ -24,6 +22,6 @@ impl Agent {
             source::resolve(core.state(), &mut opened);
             opened.into()
         };
-        cluster.core.on_snapshot(resolve).await
+        self.core.on_snapshot(resolve).await
     }
 }

@@ -66,7 +66,7 @@ impl Agent {
         let copies = hosts.await?.into_iter().map(|host| async move {
             match host == cluster.host {
                 true => cluster.keep_image(&request.0).await,
-                false => Ok(self.call(cluster, &host, request, COPY_TIMEOUT).await.map(drop)?),
+                false => Ok(cluster.call(&host, request, COPY_TIMEOUT).await.map(drop)?),
             }
         });
         try_join_all(copies).await.map(drop)
@@ -87,7 +87,7 @@ impl Agent {
         }
         let request = calls::KeepImage(image.clone());
         for host in hosts {
-            match self.call(cluster, &host, &request, COPY_TIMEOUT).await {
+            match cluster.call(&host, &request, COPY_TIMEOUT).await {
                 Ok(_) => return tracing::info!(image, %host, "copied an image to a second host"),
                 Err(error) => tracing::warn!(image, %host, %error, "cannot copy an image"),
             }

@@ -54,7 +54,7 @@ impl Agent {
         for (query, answer) in cluster.registry_client().await?.ask(queries).await {
             let check = query.record(answer, cluster.core.now().wall);
             let name = store::check_name(&check.repository);
-            self.write_stored(cluster, name, Some(&check), |_| true).await?;
+            cluster.write_stored(name, Some(&check), |_| true).await?;
         }
         Ok(true)
     }
@@ -76,7 +76,7 @@ impl Agent {
             return Ok(policy);
         }
         let is_current = move |state: &State| store::policy(state) == before;
-        let stored = self.write_stored(&cluster, store::policy_name(), Some(&policy), is_current);
+        let stored = cluster.write_stored(store::policy_name(), Some(&policy), is_current);
         let raced = || {
             ApiError::user("the policy has changed in the meantime").hint("run the command again")
         };

@@ -92,7 +92,7 @@ impl WebAddresses for Agent {
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.update_acme(&cluster, principal, request).await;
+        let result = cluster.update_acme(principal, request).await;
         let new = result.as_ref().ok().and_then(|view| view.directory.clone());
         let what = "ingress set".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());
@@ -106,7 +106,7 @@ impl WebAddresses for Agent {
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.store_certificate(&cluster, request).await;
+        let result = cluster.store_certificate(request).await;
         let new = result.as_ref().map(|added| added.certificate.name.clone());
         let what = "ingress certificate add".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());
@@ -121,7 +121,7 @@ impl WebAddresses for Agent {
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("ingress certificate rm {}", request.name);
-        let result = self.delete_certificate(&cluster, request).await;
+        let result = cluster.delete_certificate(request).await;
         self.audited(principal, what, result).await
     }
 }

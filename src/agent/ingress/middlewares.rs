@@ -44,7 +44,7 @@ impl Agent {
             cluster.core.on_snapshot(move |core| writes(&core.view(), &change)).await??;
         let mut stored = StoredChanged { changed: false, stored: 0, alive: 0 };
         for (name, content) in objects {
-            stored = self.write_stored(cluster, name, content.as_ref(), |_| true).await?;
+            stored = cluster.write_stored(name, content.as_ref(), |_| true).await?;
         }
         if is_default {
             self.mark_routes(cluster, principal).await.map_err(|error| {

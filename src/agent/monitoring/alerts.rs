@@ -63,7 +63,7 @@ impl Alerts for Agent {
             }
             if test {
                 let hint = "correct the settings, or add the channel anyway with `--no-test`";
-                let sent = self.send_test(&cluster, channel.receiver.clone()).await;
+                let sent = cluster.send_test(channel.receiver.clone()).await;
                 sent.map_err(|error| error.hint(hint))?;
             }
             Ok(channel)
@@ -86,27 +86,23 @@ impl Alerts for Agent {
             let found = read_all::<Channel>(core.state(), name.kind).remove(&name.name);
             found.ok_or_else(|| not_found(core.state(), &name))
         };
-        self.send_test(&cluster, cluster.core.query(find).await??.receiver).await
+        cluster.send_test(cluster.core.query(find).await??.receiver).await
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Sends a test message from the host that currently sends alerts.
-    async fn send_test(
-        &self,
-        cluster: &Cluster,
-        receiver: Receiver,
-    ) -> Result<ChannelTested, ApiError> {
+    async fn send_test(&self, receiver: Receiver) -> Result<ChannelTested, ApiError> {
         let find = |core: &Core| {
             let sender = task::sender(core);
             (core.view().host_name(&sender), sender)
         };
-        let (host, sender) = cluster.core.query(find).await?;
-        if sender == cluster.host {
-            send_test_local(cluster, &receiver).await?;
+        let (host, sender) = self.core.query(find).await?;
+        if sender == self.host {
+            send_test_local(self, &receiver).await?;
         } else {
             let request = calls::TestChannel(Box::new(receiver));
-            self.call(cluster, &sender, &request, 2 * DELIVERY_TIMEOUT).await?;
+            self.call(&sender, &request, 2 * DELIVERY_TIMEOUT).await?;
         }
         Ok(ChannelTested { host })
     }

@@ -23,7 +23,7 @@ impl Agent {
         let what = format!("{} add {}", command(&name), name.name);
         let add = async {
             check_name(&name)?;
-            self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
+            cluster.write_stored(name, Some(&checked.await?), |_| true).await
         };
         self.audited(principal, what, add.await).await
     }
@@ -55,7 +55,7 @@ impl Agent {
     ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
         let local = async { Ok(cluster.failures.all()) };
         // Hosts that do not respond deliver nothing, which `muster host ls` shows.
-        let (hosts, _) = self.call_all(cluster, local, &calls::Failures, RPC_TIMEOUT).await?;
+        let (hosts, _) = cluster.call_all(local, &calls::Failures, RPC_TIMEOUT).await?;
         Ok(move |name: &StoredName| {
             let of_hosts = hosts.iter().filter_map(|(host, failures)| {
                 let (_, reason) = failures.iter().find(|(one, _)| one == name)?;

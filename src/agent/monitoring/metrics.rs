@@ -53,7 +53,7 @@ impl Agent {
             host: cluster.settings.name.clone(),
             id: cluster.host.to_string(),
             core: seen,
-            stats: self.local_stats(cluster, None).await,
+            stats: cluster.local_stats(None).await,
             exec_sessions: self.exec_limiter.in_use(),
             gossip: gossip.map(MessageCounter::read),
             store: (writes, syncs, cluster.store.is_failing()),

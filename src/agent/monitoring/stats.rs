@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{
@@ -12,29 +11,25 @@ use muster_api::{
 use muster_model::{AppName, ReplicaId};
 use muster_views as views;
 
-impl Agent {
+impl Cluster {
     /// Returns the resource usage of an app on all live hosts.
     ///
     /// # Errors
     ///
     /// If the app does not exist.
-    pub(crate) async fn merged_stats(
-        &self,
-        cluster: &Cluster,
-        app: &AppName,
-    ) -> Result<AppStats, ApiError> {
-        let (name, wall) = (app.clone(), cluster.core.now().wall);
-        let detail = cluster.core.query(move |core| views::app(core, &name, wall)).await??;
+    pub(crate) async fn merged_stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
+        let (name, wall) = (app.clone(), self.core.now().wall);
+        let detail = self.core.query(move |core| views::app(core, &name, wall)).await??;
         let request = calls::Stats(app.clone());
-        let local = async { Ok(self.local_stats(cluster, Some(app)).await) };
-        let (reports, silent) = self.call_all(cluster, local, &request, RPC_TIMEOUT).await?;
+        let local = async { Ok(self.local_stats(Some(app)).await) };
+        let (reports, silent) = self.call_all(local, &request, RPC_TIMEOUT).await?;
         Ok(merge(detail, reports.into_iter().map(|(_, stats)| stats).collect(), silent))
     }
 
     /// Measures the resource usage on this host.
-    pub(crate) async fn local_stats(&self, cluster: &Cluster, app: Option<&AppName>) -> HostStats {
-        cluster.usage.refresh().await;
-        cluster.usage.stats(app, &cluster.settings.name)
+    pub(crate) async fn local_stats(&self, app: Option<&AppName>) -> HostStats {
+        self.usage.refresh().await;
+        self.usage.stats(app, &self.settings.name)
     }
 }
 

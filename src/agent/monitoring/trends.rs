@@ -20,35 +20,34 @@ impl Trends for Agent {
     async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError> {
         let (cluster, name) = (self.cluster()?, app.clone());
         let services = cluster.core.query(move |core| services(core, &name)).await??;
-        self.merged_trends(&cluster, Some(app), &services, seconds).await
+        cluster.merged_trends(Some(app), &services, seconds).await
     }
 
     async fn host_trends(&self, seconds: u32) -> Result<TrendsView, ApiError> {
         let cluster = self.cluster()?;
-        self.merged_trends(&cluster, None, &[], seconds).await
+        cluster.merged_trends(None, &[], seconds).await
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Returns the trends of an app's services, or of the hosts. `expected` get a series even without any data.
     async fn merged_trends(
         &self,
-        cluster: &Cluster,
         app: Option<&AppName>,
         expected: &[String],
         seconds: u32,
     ) -> Result<TrendsView, ApiError> {
         // Fetch the full window at this resolution, so that one cached answer serves every period.
-        let window = Window::covering(seconds, cluster.core.now().wall);
+        let window = Window::covering(seconds, self.core.now().wall);
         let fetch = || async move {
             let request = calls::Trends { app: app.cloned(), window };
-            let local = async { Ok(cluster.trends.read(app, window, &cluster.settings.name)) };
-            let (reports, silent) = self.call_all(cluster, local, &request, RPC_TIMEOUT).await?;
+            let local = async { Ok(self.trends.read(app, window, &self.settings.name)) };
+            let (reports, silent) = self.call_all(local, &request, RPC_TIMEOUT).await?;
             let series = reports.into_iter().flat_map(|(_, series)| series);
             let missing = silent.into_iter().map(|silent| silent.host).collect();
             Ok::<_, ApiError>(merge(window, expected, series, missing))
         };
-        let cached = cluster.trends.cached(app, window);
+        let cached = self.trends.cached(app, window);
         let whole = cached.get_or_try_init(fetch).await?;
         Ok(last(whole.clone(), window, seconds))
     }

@@ -8,7 +8,6 @@ use tracing::Instrument;
 use super::large_requests;
 use super::peer_call::PeerCall;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{ApiError, SilentHost};
 use muster_logic::core::Core;
 use muster_logic::membership::Member;
@@ -40,35 +39,33 @@ impl From<RpcError> for ApiError {
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Sends a request to a member. Returns an error if the member rejects it.
     pub(crate) async fn call<C: PeerCall>(
         &self,
-        cluster: &Cluster,
         to: &HostId,
         request: &C,
         limit: Duration,
     ) -> Result<C::Response, RpcError> {
         let host = to.clone();
-        let found = cluster
+        let found = self
             .core
             .query(move |core| (core.membership().address(&host), core.view().host_name(&host)));
         let (address, name) = found.await?;
         let address = address
-            .ok_or_else(|| ApiError::cluster(format!("host `{name}` is not a known member")))?;
+            .ok_or_else(|| ApiError::self(format!("host `{name}` is not a known member")))?;
         let unreachable = |error: TransportError| {
-            let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
+            let silent = ApiError::self(format!("no response from host `{name}`: {error}"));
             RpcError::Unreachable(silent.hint(
                 "run `muster host ls` to see its state, and try again once it is back or considered \
                  dead",
             ))
         };
-        let span = spans::rpc(C::TAG, C::LEVEL, &cluster.host, to);
-        let sent =
-            large_requests::request(&cluster.transport, to, address, request.encode(), limit);
+        let span = spans::rpc(C::TAG, C::LEVEL, &self.host, to);
+        let sent = large_requests::request(&self.transport, to, address, request.encode(), limit);
         let response = Box::pin(sent).instrument(span).await.map_err(unreachable)?;
         let response = C::decode_response(&response).map_err(|error| {
-            ApiError::cluster(format!(
+            ApiError::self(format!(
                 "host `{name}` sent a response that this version does not support: {error}"
             ))
         })?;
@@ -83,25 +80,23 @@ impl Agent {
     /// If `local` fails, or the agent is stopping.
     pub(crate) async fn call_all<C: PeerCall>(
         &self,
-        cluster: &Cluster,
         local: impl Future<Output = Result<C::Response, ApiError>>,
         request: &C,
         limit: Duration,
     ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
-        let remote = self.call_others(cluster, request, limit);
+        let remote = self.call_others(request, limit);
         let (local, (mut responses, silent)) = tokio::try_join!(local, remote)?;
-        responses.push((cluster.settings.name.clone(), local));
+        responses.push((self.settings.name.clone(), local));
         responses.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok((responses, silent))
     }
 
     async fn call_others<C: PeerCall>(
         &self,
-        cluster: &Cluster,
         request: &C,
         limit: Duration,
     ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
-        let others = cluster.core.query(|core| {
+        let others = self.core.query(|core| {
             let (view, members) = (core.view(), core.membership().members().iter());
             let other = |(host, member): (&HostId, &Member)| {
                 (view.host_name(host), host.clone(), member.liveness)
@@ -115,8 +110,8 @@ impl Agent {
             }
             let answer = tokio::select! {
                 biased;
-                answer = self.call(cluster, &host, request, limit) => answer,
-                () = await_death(cluster, &host) => return (name, dead()),
+                answer = self.call(&host, request, limit) => answer,
+                () = await_death(self, &host) => return (name, dead()),
             };
             (name, answer.map_err(|error| ApiError::from(error).message))
         });

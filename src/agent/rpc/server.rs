@@ -67,13 +67,11 @@ impl Agent {
             }
             Request::Clock(_, reply) => reply(Ok(wall_millis())),
             Request::Authority(call, reply) => reply(self.adopt(cluster, &from, *call.0).await),
-            Request::Stats(call, reply) => {
-                reply(Ok(self.local_stats(cluster, Some(&call.0)).await))
-            }
+            Request::Stats(call, reply) => reply(Ok(cluster.local_stats(Some(&call.0)).await)),
             Request::Trends(calls::Trends { app, window }, reply) => {
                 reply(Ok(cluster.trends.read(app.as_ref(), window, &cluster.settings.name)))
             }
-            Request::Paths(_, reply) => reply(self.probe_paths(cluster).await),
+            Request::Paths(_, reply) => reply(cluster.probe_paths().await),
             Request::FindData(call, reply) => reply(self.local_data(&call.0).await),
             Request::MeasureData(call, reply) => reply(cluster.measure_data(&call).await),
             Request::Images(_, reply) => reply(self.local_images(cluster).await),
@@ -118,7 +116,7 @@ impl Agent {
                 reply(cluster.backup_coordinator.complete(call.restore, &from, call.step))
             }
             Request::Promote(call, reply) => {
-                reply(self.plan_promotion(cluster, &call.app, call.volume, call.host).await)
+                reply(cluster.plan_promotion(&call.app, call.volume, call.host).await)
             }
             Request::RecoverVolume(call, reply) => {
                 reply(cluster.recover(&call.name, call.from).await)

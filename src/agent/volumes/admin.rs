@@ -21,10 +21,9 @@ use muster_api::{
 };
 use muster_logic::core::Core;
 use muster_logic::volumes::aside::SetAsideVolume;
-use muster_logic::volumes::folder_of_volume;
-use muster_logic::volumes::moves;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
+use muster_logic::volumes::{folder_of_volume, moves};
 use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
@@ -42,7 +41,7 @@ impl Volumes for Agent {
         // Read moves before volumes, so that any move missing from the list is already reflected in the volumes.
         let moves = cluster.core.query(|core| arrivals::statuses(&core.view())).await?;
         let local = self.local_volumes(&cluster);
-        let (all, silent) = self.call_all(&cluster, local, &calls::Volumes, RPC_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
         // Last, because a host may have failed while the others were measuring.
         let databases = cluster.core.query(|core| sync::databases(&core.view())).await?;
@@ -61,7 +60,7 @@ impl Volumes for Agent {
         };
         let call = calls::RemoveVolumes(request.clone());
         let local = self.remove_local_volumes(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &call, RPC_TIMEOUT).await?;
         let volumes = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
             self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
@@ -76,7 +75,7 @@ impl Volumes for Agent {
     ) -> Result<DataForgotten, ApiError> {
         let (cluster, call) = (self.cluster()?, calls::ForgetData(request.clone()));
         let local = cluster.forget_data(&request);
-        let (all, silent) = self.call_all(&cluster, local, &call, RPC_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &call, RPC_TIMEOUT).await?;
         if !request.dry_run {
             let what = format!("volume forget {}", request.names.join(" "));
             self.audit_change(&principal.by(), AuditChange::of(what), &Ok(())).await;
@@ -162,7 +161,7 @@ impl Volumes for Agent {
         let (what, dry_run) = (format!("volume promote {}", request.volume), request.dry_run);
         let result = match self.handle_recover(&cluster, &request).await.transpose() {
             Some(result) => result,
-            None => self.handle_promote(&cluster, request).await,
+            None => cluster.handle_promote(request).await,
         };
         if !dry_run {
             self.audit_change(&principal.by(), AuditChange::of(what), &result).await;
@@ -206,7 +205,7 @@ impl Volumes for Agent {
         } else {
             let to = request.to.clone();
             let call = calls::CopyVolume(Box::new(request));
-            self.call(&cluster, &to, &call, COPY_TIMEOUT).await.map_err(ApiError::from)
+            cluster.call(&to, &call, COPY_TIMEOUT).await.map_err(ApiError::from)
         };
         self.audited(principal, what, result).await
     }

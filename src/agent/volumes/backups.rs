@@ -301,7 +301,7 @@ impl Agent {
             run: Some(cluster.core.now().wall),
         });
         let local = Box::pin(self.back_up_local(cluster, &call.0, false));
-        let (all, silent) = self.call_all(cluster, local, &call, COPY_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &call, COPY_TIMEOUT).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {
             self.remove_old_backups(cluster, cluster.core.now().wall).await?;

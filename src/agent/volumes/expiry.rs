@@ -1,6 +1,7 @@
 //! Deletes data that was set aside when it is due. [`muster_logic::volumes::aside`] decides.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -76,7 +76,7 @@ impl Task<'_> {
         if setbacks != *stored {
             let (name, content) = (failback::setbacks_name(&cluster.host), &setbacks);
             let content = Some(content).filter(|all| !all.is_empty());
-            self.agent.write_stored(cluster, name, content, |_| true).await?;
+            cluster.write_stored(name, content, |_| true).await?;
         }
         Ok(())
     }

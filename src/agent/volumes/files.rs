@@ -70,7 +70,7 @@ impl Agent {
         if host == cluster.host {
             return local.await.map_err(file_error);
         }
-        self.call(&cluster, &host, &call, RPC_TIMEOUT).await.map_err(|error| {
+        cluster.call(&host, &call, RPC_TIMEOUT).await.map_err(|error| {
             let error = ApiError::from(error);
             let is_unknown = Cause::of(&error) == Some(Cause::UnknownRequest);
             if is_unknown { muster_views::too_old(&at.host) } else { error }

@@ -195,7 +195,7 @@ impl Agent {
             let copies = if peer == cluster.host {
                 self.local_data(&names).await
             } else {
-                self.call(cluster, &peer, &request, RPC_TIMEOUT).await.map_err(ApiError::from)
+                cluster.call(&peer, &request, RPC_TIMEOUT).await.map_err(ApiError::from)
             };
             match copies {
                 Ok(copies) => Some((peer, copies)),

@@ -117,7 +117,7 @@ impl Agent {
         let (before, settings, survey) = cluster.core.on_snapshot(prepare).await??;
         let call = calls::MeasureData { names: to_measure(&survey), sizes };
         let (measured, _) =
-            self.call_all(cluster, cluster.measure_data(&call), &call, 3 * MEASURE_TIMEOUT).await?;
+            cluster.call_all(cluster.measure_data(&call), &call, 3 * MEASURE_TIMEOUT).await?;
         let (now, new) = (cluster.core.now().wall, settings.clone());
         let describe = move |core: &Core| {
             plan(&core.view(), (&new, &survey), &measured.into_iter().collect(), now)
@@ -127,9 +127,8 @@ impl Agent {
             return Ok(plan);
         }
         let is_current = move |state: &State| protection::settings(state) == before;
-        let stored = self
-            .write_stored(cluster, protection::stored_name(), Some(&settings), is_current)
-            .await;
+        let stored =
+            cluster.write_stored(protection::stored_name(), Some(&settings), is_current).await;
         let raced = || {
             ApiError::user("the settings have changed in the meantime")
                 .hint("run the command again")

@@ -58,7 +58,7 @@ impl Agent {
             cluster.recover(&name, from).await?;
             return Ok(Some(found.clone()));
         }
-        self.call(cluster, &to, &calls::RecoverVolume { name, from }, COPY_TIMEOUT).await?;
+        cluster.call(&to, &calls::RecoverVolume { name, from }, COPY_TIMEOUT).await?;
         Ok(Some(found.clone()))
     }
 }

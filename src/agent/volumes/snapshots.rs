@@ -117,9 +117,9 @@ impl Agent {
         let copies = data.into_iter().filter(|_| !dry_run).map(|(host, names)| async move {
             match host == cluster.host {
                 true => cluster.copy_early(&names).await,
-                false => Ok(self
-                    .call(cluster, &host, &calls::PrepareSnapshot(names), COPY_TIMEOUT)
-                    .await?),
+                false => {
+                    Ok(cluster.call(&host, &calls::PrepareSnapshot(names), COPY_TIMEOUT).await?)
+                }
             }
         });
         try_join_all(copies).await.map(|_| plan)

@@ -15,14 +15,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
-use crate::{Change, NodeInventory, ReplicaView};
+use crate::{Change, InventoryView, ReplicaView};
 use muster_model::{Availability, BootState, Capacity, HostId, Liveness, ReplicaId};
 use muster_runtime::version::Version;
 
 endpoints! {
     impl Backend {
         /// Returns every known host.
-        fn nodes() -> Vec<Node> {
+        fn nodes() -> Vec<HostSummary> {
             GET "/v1/nodes", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Returns a host by name or id, with its replicas.
@@ -46,7 +46,8 @@ endpoints! {
 
 /// A host in `muster host ls`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Node {
+#[schemars(rename = "Node")]
+pub struct HostSummary {
     /// Id.
     pub id: HostId,
     /// Name.
@@ -76,8 +77,8 @@ pub struct Node {
     /// Number of its replicas.
     pub replicas: u32,
     /// Devices and generic resources, and the replicas that reserve them.
-    #[serde(default, skip_serializing_if = "NodeInventory::is_empty")]
-    pub inventory: NodeInventory,
+    #[serde(default, skip_serializing_if = "InventoryView::is_empty")]
+    pub inventory: InventoryView,
     /// Docker's version.
     pub engine_version: String,
     /// Whether Docker's disk has no space for another image.
@@ -107,7 +108,7 @@ pub struct Node {
     pub this: bool,
 }
 
-impl Node {
+impl HostSummary {
     /// Returns the version and commit of its agent.
     pub fn build(&self) -> Version {
         Version { version: self.agent_version.clone(), commit: self.agent_commit.clone() }
@@ -206,7 +207,7 @@ pub struct HostChanged {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct HostDetail {
     /// The host.
-    pub node: Node,
+    pub node: HostSummary,
     /// Replicas on the host.
     pub replicas: Vec<ReplicaView>,
     /// Replicas that are moving to another host or being stopped.
@@ -217,7 +218,7 @@ pub struct HostDetail {
 
 impl Client {
     /// Like [`Client::nodes`], but returns none for a member, who may not see them.
-    pub async fn visible_nodes(&self) -> Result<Vec<Node>, ClientError> {
+    pub async fn visible_nodes(&self) -> Result<Vec<HostSummary>, ClientError> {
         self.nodes().await.or_else(|error| match error.is_forbidden() {
             true => Ok(Vec::new()),
             false => Err(error),

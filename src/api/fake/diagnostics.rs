@@ -2,14 +2,14 @@
 
 use futures_util::{StreamExt, stream};
 
-use super::views::node;
+use super::views::host_at;
 use super::{FakeState, HOSTS};
 use crate::{
     ApiError, AppDetail, AppStats, AutoscaleView, ClusterEvent, EventsQuery, FollowItem, HostPaths,
-    LogLine, LogsQuery, NameReport, NetworkReport, Node, PathReport, PathResults, PeerReport,
-    RecommendedView, ReplicaStats, ReplicaView, ResolverReport, RoundTrips, ScaleDecisionView,
-    ScaleRuleView, ServiceStats, SilentHost, SizeDecisionView, SizeProblem, SizeView, TunnelReport,
-    VerticalView,
+    HostSummary, LogLine, LogsQuery, NameReport, NetworkReport, PathReport, PathResults,
+    PeerReport, RecommendedView, ReplicaStats, ReplicaView, ResolverReport, RoundTrips,
+    ScaleDecisionView, ScaleRuleView, ServiceStats, SilentHost, SizeDecisionView, SizeProblem,
+    SizeView, TunnelReport, VerticalView,
 };
 use muster_docker::BoxStream;
 use muster_model::{
@@ -18,7 +18,7 @@ use muster_model::{
 
 pub(super) fn peers() -> Vec<PeerReport> {
     let report = |index| {
-        let Node { name, address, liveness, .. } = node(index);
+        let HostSummary { name, address, liveness, .. } = host_at(index);
         let alive = liveness == Liveness::Alive;
         PeerReport {
             name,
@@ -38,7 +38,7 @@ pub(super) fn peers() -> Vec<PeerReport> {
 pub(super) fn network() -> NetworkReport {
     let last = HOSTS.len() - 1;
     let host = |index: usize| {
-        let Node { name, address, .. } = node(index);
+        let HostSummary { name, address, .. } = host_at(index);
         let paths = (0..HOSTS.len()).filter(|other| *other != index);
         let found = PathResults {
             paths: paths.map(|other| path(other, other != last)).collect(),

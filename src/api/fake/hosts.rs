@@ -1,6 +1,6 @@
 //! The hosts of the fake cluster, and responses for removing one.
 
-use super::views::node;
+use super::views::host_at;
 use super::{FakeBackend, HOSTS};
 use crate::{
     Action, ApiError, AuditEntry, AuditLog, Authority, AuthorityHost, Change, OperatorRemoved,
@@ -11,17 +11,19 @@ use muster_model::Liveness;
 impl FakeBackend {
     pub(super) fn remove(&self, request: &RemoveRequest) -> Result<Removal, ApiError> {
         let mut state = self.require_cluster()?;
-        let mut nodes = (0..HOSTS.len()).map(node);
-        let node = nodes.find(|node| node.name == request.host || node.id.as_str() == request.host);
-        let node = node.filter(|node| !state.removed.contains(&node.name)).ok_or_else(|| {
-            ApiError::not_found(format!("no host `{}` in this cluster", request.host))
-                .hint("run `muster host ls` to see all hosts")
-        })?;
-        if !request.force && node.liveness == Liveness::Alive {
-            return Err(ApiError::user(format!("host `{}` is alive", node.name)).hint("stop it"));
+        let mut hosts = (0..HOSTS.len()).map(host_at);
+        let summary = hosts
+            .find(|summary| summary.name == request.host || summary.id.as_str() == request.host);
+        let summary =
+            summary.filter(|summary| !state.removed.contains(&summary.name)).ok_or_else(|| {
+                ApiError::not_found(format!("no host `{}` in this cluster", request.host))
+                    .hint("run `muster host ls` to see all hosts")
+            })?;
+        if !request.force && summary.liveness == Liveness::Alive {
+            return Err(ApiError::user(format!("host `{}` is alive", summary.name)).hint("stop it"));
         }
         if !request.dry_run {
-            state.removed.insert(node.name.clone());
+            state.removed.insert(summary.name.clone());
         }
         let change = Change {
             reload: false,
@@ -31,9 +33,9 @@ impl FakeBackend {
             reason: "its host is gone or drained".to_owned(),
         };
         Ok(Removal {
-            id: node.id,
-            name: node.name,
-            liveness: node.liveness,
+            id: summary.id,
+            name: summary.name,
+            liveness: summary.liveness,
             changes: vec![change],
             removed: !request.dry_run,
             stored: 2,
@@ -44,18 +46,18 @@ impl FakeBackend {
     /// All hosts except for the last one use the rotated CA.
     pub(super) fn authority_view(&self) -> Result<Authority, ApiError> {
         let rotations = self.require_cluster()?.rotations;
-        let host = |node: crate::Node| AuthorityHost {
-            has_it: rotations == 0 || node.liveness == Liveness::Alive,
-            id: node.id,
-            name: node.name,
-            liveness: node.liveness,
+        let host = |summary: crate::HostSummary| AuthorityHost {
+            has_it: rotations == 0 || summary.liveness == Liveness::Alive,
+            id: summary.id,
+            name: summary.name,
+            liveness: summary.liveness,
         };
         Ok(Authority {
             number: rotations + 1,
             fingerprint: format!("{:064x}", rotations + 1),
             begins: 1_800_000_000,
             ends: 3_000_000_000,
-            hosts: (0..HOSTS.len()).map(node).map(host).collect(),
+            hosts: (0..HOSTS.len()).map(host_at).map(host).collect(),
         })
     }
 

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use super::{BROKEN, EXITS, FakeState, HOSTS, PINNED, SERVER, SILENT, STUCK, samples};
 use crate::{
-    Action, ApiError, AppDetail, AppSummary, Change, NetworkReplica, NetworkService, NetworkView,
-    Node, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
+    Action, ApiError, AppDetail, AppSummary, Change, HostSummary, NetworkReplica, NetworkService,
+    NetworkView, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
 };
 use muster_model::{
     AppName, Availability, Capacity, Deployment, Health, HostId, Intent, Liveness, NetworkName,
@@ -25,9 +25,9 @@ pub(super) fn host_id(index: usize) -> HostId {
     HostId::new(format!("{:016x}", index + 1))
 }
 
-pub(super) fn node(index: usize) -> Node {
+pub(super) fn host_at(index: usize) -> HostSummary {
     let last = index + 1 == HOSTS.len();
-    Node {
+    HostSummary {
         id: host_id(index),
         name: HOSTS[index].to_owned(),
         address: ([192, 0, 2, index as u8 + 1], 7400).into(),
@@ -55,13 +55,15 @@ pub(super) fn node(index: usize) -> Node {
 }
 
 /// Returns the hosts that have not been removed.
-pub(super) fn nodes(state: &FakeState) -> Vec<Node> {
-    let with_build = |node: Node| match state.builds_of_hosts.get(&node.name).cloned() {
-        Some(build) => Node { agent_version: build.version, agent_commit: build.commit, ..node },
-        None => node,
+pub(super) fn host_list(state: &FakeState) -> Vec<HostSummary> {
+    let with_build = |host: HostSummary| match state.builds_of_hosts.get(&host.name).cloned() {
+        Some(build) => {
+            HostSummary { agent_version: build.version, agent_commit: build.commit, ..host }
+        }
+        None => host,
     };
-    let nodes = (0..HOSTS.len()).map(node).map(with_build);
-    nodes.filter(|node| !state.removed.contains(&node.name)).collect()
+    let hosts = (0..HOSTS.len()).map(host_at).map(with_build);
+    hosts.filter(|host| !state.removed.contains(&host.name)).collect()
 }
 
 pub(super) fn index_of(host: &str) -> Result<usize, ApiError> {

@@ -13,7 +13,7 @@ use crate::handle::Agent;
 use crate::ingress::certificates::dashboard::older_hosts;
 use crate::rpc::calls::UseLink;
 use muster_api::{ApiError, Link, LinkRequest, Principal, SignedIn, forbidden};
-use muster_dashboard::{Sessions, secret};
+use muster_dashboard::secret;
 use muster_logic::core::Core;
 use muster_model::{HostId, Role, WallSeconds};
 use muster_views::hosts;
@@ -41,7 +41,7 @@ pub(super) async fn create(
     let (slot, session, url) = drafted?;
     let name = stored::name(&slot);
     let is_free = move |state: &_| Session::at(state, &slot, now).is_none();
-    if !agent.write_stored(cluster, name, Some(&session), is_free).await?.changed {
+    if !cluster.write_stored(name, Some(&session), is_free).await?.changed {
         return Err(
             ApiError::cluster("another link was created at the same time").hint("try again")
         );
@@ -56,10 +56,9 @@ pub(super) async fn forward(
     host: &HostId,
     request: UseLink,
 ) -> Result<SignedIn, ApiError> {
-    let signed_in =
-        agent.call(cluster, host, &request, SIGN_IN_TIMEOUT).await.map_err(|error| {
-            ApiError::from(error).hint("ask for a new link from `muster dashboard link`")
-        })?;
+    let signed_in = cluster.call(host, &request, SIGN_IN_TIMEOUT).await.map_err(|error| {
+        ApiError::from(error).hint("ask for a new link from `muster dashboard link`")
+    })?;
     // The browser's next request comes to this host.
     let deadline = Instant::now() + SIGN_IN_TIMEOUT;
     loop {

@@ -124,17 +124,17 @@ async fn create_session(
         let is_free = move |state: &State| {
             state.stored_info(&name).is_none() && !is_taken(state, &person, now)
         };
-        if !agent.write_stored(cluster, account.name(), Some(&account), is_free).await?.changed {
+        if !cluster.write_stored(account.name(), Some(&account), is_free).await?.changed {
             return Err(collision());
         }
     }
     if let Some(slot) = oldest {
-        agent.write_stored(cluster, stored::name(&slot), None::<&()>, |_| true).await?;
+        cluster.write_stored(stored::name(&slot), None::<&()>, |_| true).await?;
     }
     let slot = stored::slot_of(&token).to_owned();
     let name = stored::name(&slot);
     let is_free = move |state: &State| Session::at(state, &slot, now).is_none();
-    match agent.write_stored(cluster, name, Some(&session), is_free).await?.changed {
+    match cluster.write_stored(name, Some(&session), is_free).await?.changed {
         true => Ok((session, token)),
         false => Err(collision()),
     }

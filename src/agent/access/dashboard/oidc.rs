@@ -119,7 +119,7 @@ async fn set(
     if old.is_none_or(|old| (old.epoch, old.groups) != (new.epoch.clone(), new.groups.clone())) {
         new.epoch = secret::create();
     }
-    agent.write_stored(cluster, Provider::name(), Some(&new), move |_| is_changed).await
+    cluster.write_stored(Provider::name(), Some(&new), move |_| is_changed).await
 }
 
 async fn allow(
@@ -156,7 +156,6 @@ async fn allow(
         Ok((Account::new(&provider.issuer, shown), is_changed))
     };
     let (account, is_changed) = cluster.core.query(draft).await??;
-    let stored =
-        agent.write_stored(cluster, account.name(), Some(&account), move |_| is_changed).await?;
+    let stored = cluster.write_stored(account.name(), Some(&account), move |_| is_changed).await?;
     Ok(AccountAllowed { account: account.shown, stored })
 }

@@ -56,7 +56,7 @@ impl StoredSessions {
         let name = stored::name(stored::slot_of(secret));
         let (secret, now) = (secret.to_owned(), cluster.core.now().wall);
         let is_there = move |state: &_| Session::find(state, &secret, now).is_some();
-        let result = self.agent.write_stored(&cluster, name, new, is_there).await;
+        let result = cluster.write_stored(name, new, is_there).await;
         if !result.as_ref().is_ok_and(|written| !written.changed) {
             let what = if new.is_some() { "dashboard sign-in" } else { "dashboard sign-out" };
             let changed = AuditChange::of(what.to_owned());

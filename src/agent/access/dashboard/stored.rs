@@ -97,14 +97,14 @@ pub(crate) async fn end_sessions(
     let (sessions, accounts, placeholder) = cluster.core.query(read).await?;
     let mut last = None;
     if let Some(account) = placeholder {
-        last = Some(agent.write_stored(cluster, account.name(), Some(&account), |_| true).await?);
+        last = Some(cluster.write_stored(account.name(), Some(&account), |_| true).await?);
     }
     for old in accounts.into_iter().filter(|it| it.shown.name == user && !it.shown.blocked) {
         let account = Account::new(&old.issuer, AccountView { blocked: true, ..old.shown });
-        last = Some(agent.write_stored(cluster, account.name(), Some(&account), |_| true).await?);
+        last = Some(cluster.write_stored(account.name(), Some(&account), |_| true).await?);
     }
     for (slot, _) in sessions.iter().filter(|(_, session)| session.name == user) {
-        last = Some(agent.write_stored(cluster, name(slot), None::<&()>, |_| true).await?);
+        last = Some(cluster.write_stored(name(slot), None::<&()>, |_| true).await?);
     }
     Ok(last)
 }

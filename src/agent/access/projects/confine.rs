@@ -1,7 +1,6 @@
 //! Applies the rules of [`muster_projects`] to the requests of members.
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{ApiError, Principal};
 use muster_logic::core::Core;
 use muster_logic::state::State;
@@ -21,28 +20,22 @@ impl Cluster {
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Records that members deploy an app, before the revision of one is stored.
-    pub(crate) async fn record_sharing(
-        &self,
-        cluster: &Cluster,
-        app: &AppName,
-    ) -> Result<(), ApiError> {
+    pub(crate) async fn record_sharing(&self, app: &AppName) -> Result<(), ApiError> {
         let (name, app) = (Sharing::stored_name(app), app.clone());
-        let due = cluster.core.on_snapshot(move |core| Sharing::due(core.state(), &app)).await?;
+        let due = self.core.on_snapshot(move |core| Sharing::due(core.state(), &app)).await?;
         match due {
-            Some(record) => {
-                self.write_stored(cluster, name, Some(&record), |_| true).await.map(drop)
-            }
+            Some(record) => self.write_stored(name, Some(&record), |_| true).await.map(drop),
             None => Ok(()),
         }
     }
 
     /// Drops that record if no member is left, after an operator has deployed the app from a file.
-    pub(crate) async fn end_sharing(&self, cluster: &Cluster, app: &AppName) {
+    pub(crate) async fn end_sharing(&self, app: &AppName) {
         let (name, app) = (Sharing::stored_name(app), app.clone());
         let is_obsolete = move |state: &State| Sharing::is_obsolete(state, &app);
-        if let Err(error) = self.write_stored(cluster, name, None::<&Sharing>, is_obsolete).await {
+        if let Err(error) = self.write_stored(name, None::<&Sharing>, is_obsolete).await {
             tracing::warn!(%error, "cannot record that an app has no members");
         }
     }

@@ -3,41 +3,35 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{Advice, ApiError, StoredChanged};
 use muster_logic::network::egress::project_egress;
 use muster_logic::state::State;
 use muster_model::{AppName, Egress, ProjectEgress, ProjectEntry, ProjectRole};
 use muster_projects::roles::entries;
 
-impl Agent {
+impl Cluster {
     /// Restricts a project that is about to get its first deployer or confined Git source, unless it has a setting.
     /// Returns what the user should know about it.
-    pub(crate) async fn restrict_egress(
-        &self,
-        cluster: &Cluster,
-        app: &AppName,
-    ) -> Result<Vec<Advice>, ApiError> {
+    pub(crate) async fn restrict_egress(&self, app: &AppName) -> Result<Vec<Advice>, ApiError> {
         let name = app.clone();
         let is_first = move |state: &State| {
             project_egress(state, &name).is_none() && !shared_projects(state).contains(&name)
         };
-        if !self.write_egress(cluster, app, Egress::Internet, is_first).await?.changed {
+        if !self.write_egress(app, Egress::Internet, is_first).await?.changed {
             return Ok(Vec::new());
         }
         let app = app.clone();
-        cluster.core.query(move |core| muster_views::egress::notes(&core.view(), &app)).await
+        self.core.query(move |core| muster_views::egress::notes(&core.view(), &app)).await
     }
 
     pub(super) async fn write_egress(
         &self,
-        cluster: &Cluster,
         app: &AppName,
         egress: Egress,
         is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
     ) -> Result<StoredChanged, ApiError> {
         let setting = ProjectEgress::new(app.clone(), egress);
-        self.write_stored(cluster, ProjectEgress::stored_name(app), Some(&setting), is_wanted).await
+        self.write_stored(ProjectEgress::stored_name(app), Some(&setting), is_wanted).await
     }
 }
 

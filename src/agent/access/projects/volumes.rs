@@ -63,7 +63,7 @@ impl Agent {
             let differs = move |state: &State| {
                 Quota::of(state, &app).is_some_and(|quota| quota.volume_size != Some(bytes))
             };
-            self.write_stored(cluster, entry.name(), Some(&entry), differs).await?;
+            cluster.write_stored(entry.name(), Some(&entry), differs).await?;
         }
         Ok(sizes)
     }

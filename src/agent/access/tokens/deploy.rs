@@ -70,11 +70,11 @@ pub(super) async fn create(
     let token = token.map_err(|error| ApiError::cluster(error.to_string()))?;
     let (id, expires) = (token.credentials.id().clone(), token.credentials.ends());
     let record = Record { app: app.clone(), expires };
-    agent.write_stored(cluster, stored_name(&id), Some(&record), |_| true).await?;
+    cluster.write_stored(stored_name(&id), Some(&record), |_| true).await?;
     let invited_by = principal.by().who;
     let member = Operator { name: name.clone(), role: Role::Member, invited_by, since: now };
     let admitted = cluster.changes.apply(Event::LetIn(id.clone(), member)).await?;
-    agent.replicate(cluster, admitted).await?;
+    cluster.replicate(admitted).await?;
     agent.set_role(principal, &app, &name, Some(ProjectRole::Deployer)).await?;
     Ok(IssuedDeployToken { token: token.to_string(), id: id.to_string(), expires: expires.0 })
 }

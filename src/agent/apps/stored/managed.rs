@@ -7,7 +7,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{ApiError, StoredChanged};
 use muster_logic::core::{Core, Event};
 use muster_logic::state::State;
@@ -28,7 +27,7 @@ pub(crate) fn read_all<T: DeserializeOwned>(
     names.filter_map(|name| Some((name.name.clone(), decode(&state.stored_text(name)?)?))).collect()
 }
 
-impl Agent {
+impl Cluster {
     /// Writes an object to the disk of this host and another one, or removes it. Does nothing if `is_wanted` returns
     /// false.
     ///
@@ -37,19 +36,18 @@ impl Agent {
     /// If it cannot be stored here; then nothing has changed.
     pub(crate) async fn write_stored<T: Serialize>(
         &self,
-        cluster: &Cluster,
         name: StoredName,
         content: Option<&T>,
         is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
     ) -> Result<StoredChanged, ApiError> {
         let bytes = content.map(serde_json::to_vec).transpose();
         let bytes =
-            bytes.map_err(|error| ApiError::cluster(format!("bug: cannot encode: {error}")))?;
+            bytes.map_err(|error| ApiError::self(format!("bug: cannot encode: {error}")))?;
         if bytes.as_ref().is_some_and(|bytes| bytes.len() > name.kind.kib_max() * 1024) {
             let max = name.kind.kib_max();
             return Err(ApiError::user(format!("the {name} is larger than {max} KiB")));
         }
-        let now = cluster.core.now().wall;
+        let now = self.core.now().wall;
         let draft = move |core: &Core| {
             if !is_wanted(core.state()) {
                 return Ok((None, false));
@@ -63,11 +61,11 @@ impl Agent {
             });
             Ok((Some(Event::Stored(Box::new(StoredChange { name, file }))), true))
         };
-        let (changed, written) = cluster.changes.apply_with(draft).await?;
+        let (changed, written) = self.changes.apply_with(draft).await?;
         if !changed {
             return Ok(StoredChanged { changed, stored: 0, alive: 0 });
         }
-        let (stored, alive) = self.replicate(cluster, written).await?;
+        let (stored, alive) = self.replicate(written).await?;
         Ok(StoredChanged { changed, stored, alive })
     }
 }

@@ -3,33 +3,31 @@
 use super::fan_out::query_all;
 use super::ports;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
 use muster_logic::network::floating;
 use muster_model::{HostId, PublishedPort};
 
-impl Agent {
+impl Cluster {
     /// Returns those of `ports` whose address no live host has. Hosts that do not respond or do not support the request
     /// may have it.
     pub(super) async fn unknown_addresses(
         &self,
-        cluster: &Cluster,
         peers: &[HostId],
         ports: &[PublishedPort],
     ) -> Vec<PublishedPort> {
         let mut left = ports::addresses(ports);
         let mut held = muster_network::addresses_held(&left);
         held.extend(
-            cluster.core.query(|core| floating::addresses(core.state())).await.unwrap_or_default(),
+            self.core.query(|core| floating::addresses(core.state())).await.unwrap_or_default(),
         );
         left.retain(|address| !held.contains(address));
         if left.is_empty() {
             return Vec::new();
         }
         let request = &calls::CheckAddresses(left.clone());
-        let others = peers.iter().filter(|peer| **peer != cluster.host);
-        let query_host = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
+        let others = peers.iter().filter(|peer| **peer != self.host);
+        let query_host = |peer| self.call(peer, request, RPC_TIMEOUT);
         for answer in query_all(others, RPC_TIMEOUT, query_host).await {
             let Some(Ok(held)) = answer else { return Vec::new() };
             left.retain(|address| !held.contains(address));

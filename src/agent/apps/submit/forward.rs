@@ -57,11 +57,11 @@ impl Agent {
         let request = Box::new(request.clone());
         match principal {
             Principal::Local => {
-                self.call(cluster, &coordinator, &calls::Submit(request), ATTEMPT_TIMEOUT).await
+                cluster.call(&coordinator, &calls::Submit(request), ATTEMPT_TIMEOUT).await
             }
             Principal::Operator(_) => {
                 let request = calls::SubmitFor(principal.by(), request);
-                self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await
+                cluster.call(&coordinator, &request, ATTEMPT_TIMEOUT).await
             }
         }
     }

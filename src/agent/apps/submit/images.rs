@@ -153,7 +153,7 @@ impl Agent {
         let request = &calls::CheckImage(image.to_owned());
         let others =
             others.await.unwrap_or_default().into_iter().map(|(host, platform)| async move {
-                let answer = self.call(cluster, &host, request, RPC_TIMEOUT).await;
+                let answer = cluster.call(&host, request, RPC_TIMEOUT).await;
                 matches!(answer, Ok(true)).then_some(platform)
             });
         let remote = join_all(others).await.into_iter().flatten();
@@ -165,7 +165,7 @@ impl Agent {
         let request = calls::CheckImage(image.to_owned());
         let peers = cluster.core.query(live_members).await?;
         let others = peers.iter().filter(|peer| **peer != cluster.host);
-        let answers = others.map(|peer| self.call(cluster, peer, &request, RPC_TIMEOUT));
+        let answers = others.map(|peer| cluster.call(peer, &request, RPC_TIMEOUT));
         let answers = join_all(answers).await;
         Ok(answers.iter().any(|answer| matches!(answer, Ok(true))))
     }

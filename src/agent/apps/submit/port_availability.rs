@@ -6,33 +6,30 @@ use super::fan_out::query_all;
 use super::ports::{dashboard_conflict, port_conflicts, ports_of, unknown_address, without_sctp};
 use crate::cluster::Cluster;
 use crate::errors::refusal;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::{ApiError, Refusal};
 use muster_model::{AppName, HostId, PortMode, PortRange, PublishedPort, Revision};
 
-impl Agent {
+impl Cluster {
     /// Returns why ports of a revision are unavailable: first by cluster state, then by the answers of all live hosts.
     pub(super) async fn port_refusals(
         &self,
-        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let wanted: BTreeSet<PublishedPort> =
             revision.deployments.values().flat_map(|d| d.ports.iter().cloned()).collect();
-        self.unavailable_ports(cluster, revision.app.clone(), wanted).await
+        self.unavailable_ports(revision.app.clone(), wanted).await
     }
 
     /// Returns why an app cannot publish these ports.
     pub(super) async fn unavailable_ports(
         &self,
-        cluster: &Cluster,
         app: AppName,
         wanted: BTreeSet<PublishedPort>,
     ) -> Result<Vec<Refusal>, ApiError> {
         let requested = wanted.clone();
-        let found = cluster.core.on_snapshot(move |core| {
+        let found = self.core.on_snapshot(move |core| {
             let unsupported = without_sctp(&core.view(), &requested);
             let conflicts = port_conflicts(core, &app, &requested);
             let dashboard = dashboard_conflict(core, &app, &requested);
@@ -65,14 +62,14 @@ impl Agent {
         if new.is_empty() || !refusals.is_empty() {
             return Ok(refusals);
         }
-        let query_host = |host| self.ports_in_use_on(cluster, host, &new);
-        let addresses = self.unknown_addresses(cluster, &peers, &new);
+        let query_host = |host| self.ports_in_use_on(host, &new);
+        let addresses = self.unknown_addresses(&peers, &new);
         let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, query_host));
         refusals.extend(
             PortRange::group(&unheld).into_iter().map(|range| unknown_address(range.first)),
         );
         let n_peers = peers.len();
-        let names = cluster.core.query(move |core| {
+        let names = self.core.query(move |core| {
             let view = core.view();
             peers.iter().map(|peer| view.host_name(peer)).collect::<Vec<_>>()
         });
@@ -99,14 +96,13 @@ impl Agent {
     /// Returns the ports that are in use on a host, or nothing if it does not respond in time.
     async fn ports_in_use_on(
         &self,
-        cluster: &Cluster,
         host: &HostId,
         ports: &[PublishedPort],
     ) -> Vec<(PublishedPort, String)> {
-        if *host == cluster.host {
-            return cluster.ports_in_use(ports);
+        if *host == self.host {
+            return self.ports_in_use(ports);
         }
-        let taken = self.call(cluster, host, &calls::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await;
+        let taken = self.call(host, &calls::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await;
         taken.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the ports of a host");
             Vec::new()

@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep};
 
 use super::fan_out::query_all;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use muster_api::ApiError;
@@ -18,32 +17,28 @@ use muster_model::{CommandKind, HostFacts, HostId, Intent, Protocol, Revision, W
 /// Polling interval while the facts of a host are on their way.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Agent {
+impl Cluster {
     /// If a revision brings an app's first labels or hands them over, waits until this host knows which proxies are
     /// running. Skips hosts that do not respond or are too old.
-    pub(super) async fn detect_proxies(
-        &self,
-        cluster: &Cluster,
-        revision: &Revision,
-    ) -> Result<(), ApiError> {
+    pub(super) async fn detect_proxies(&self, revision: &Revision) -> Result<(), ApiError> {
         if !runs_labels(revision) {
             return Ok(());
         }
         let (app, is_serve) = (revision.app.clone(), revision.origin.kind() == CommandKind::Serve);
-        let hosts = cluster.core.query(move |core| match core.state().winner(&app) {
+        let hosts = self.core.query(move |core| match core.state().winner(&app) {
             Some(current) if runs_labels(current) && !is_serve => Vec::new(),
             Some(_) | None => live_members(core),
         });
         let has_proxy = async |host: HostId| {
-            let found = match host == cluster.host {
-                true => cluster.has_proxy().await,
-                false => self.call(cluster, &host, &calls::CheckProxy, RPC_TIMEOUT).await.ok()?,
+            let found = match host == self.host {
+                true => self.has_proxy().await,
+                false => self.call(&host, &calls::CheckProxy, RPC_TIMEOUT).await.ok()?,
             };
             Some((host, found))
         };
         let answers = query_all(hosts.await?, RPC_TIMEOUT, has_proxy).await;
         for (host, has_proxy) in answers.into_iter().flatten().flatten() {
-            cluster.await_report(&host, has_proxy).await?;
+            self.await_report(&host, has_proxy).await?;
         }
         Ok(())
     }

@@ -92,7 +92,7 @@ impl Agent {
             let call = calls::CloneData { app: plan.app.clone(), names };
             match host == cluster.host {
                 true => self.cluster()?.clone_data(call).await,
-                false => Ok(self.call(cluster, &host, &call, COPY_TIMEOUT).await?),
+                false => Ok(cluster.call(&host, &call, COPY_TIMEOUT).await?),
             }
         });
         let paths: BTreeMap<String, String> =

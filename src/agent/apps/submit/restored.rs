@@ -19,7 +19,7 @@ impl Agent {
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let (ports, images) = tokio::try_join!(
-            self.port_refusals(cluster, revision),
+            cluster.port_refusals(revision),
             self.image_refusals(cluster, revision)
         )?;
         Ok([ports, images].concat())

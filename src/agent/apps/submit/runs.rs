@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::cluster::Cluster;
 use crate::errors::refused;
-use crate::handle::Agent;
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::plan::targets::run_ports;
 use muster_model::{AppName, Extras, PublishedPort, ServiceName};
 use muster_views::too_old;
 
-impl Agent {
+impl Cluster {
     /// Checks that the ports of a new one-off container are available.
     ///
     /// # Errors
@@ -19,13 +18,12 @@ impl Agent {
     /// If another container of the app, another app or another program uses one.
     pub(crate) async fn check_run_ports(
         &self,
-        cluster: &Cluster,
         app: &AppName,
         service: &ServiceName,
         extras: &Extras,
     ) -> Result<(), ApiError> {
         let (name, service, extras) = (app.clone(), service.clone(), extras.clone());
-        let found = cluster.core.query(move |core| {
+        let found = self.core.query(move |core| {
             let revision = core.state().winner(&name);
             let ports = revision.map(|revision| run_ports(revision, &service, &extras));
             let wanted: BTreeSet<PublishedPort> = ports.into_iter().flatten().collect();
@@ -41,7 +39,7 @@ impl Agent {
             let message = format!("port {published}/{protocol} is already published by {user}");
             return Err(ApiError::user(message).hint("stop it, or publish another port"));
         }
-        let refusals = self.unavailable_ports(cluster, app.clone(), wanted).await?;
+        let refusals = self.unavailable_ports(app.clone(), wanted).await?;
         match refusals.into_iter().next() {
             Some(refusal) => Err(refused(refusal)),
             None => Ok(()),

@@ -28,19 +28,15 @@ impl Machines for Agent {
             None if change.off => "node provider off".to_owned(),
             None => "node provider set".to_owned(),
         };
-        let result = self.store_provider(&cluster, change).await;
+        let result = cluster.store_provider(change).await;
         self.audited(principal, what, result).await
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Writes the settings to the disk of this host and another one.
-    async fn store_provider(
-        &self,
-        cluster: &Cluster,
-        change: ProviderChange,
-    ) -> Result<ProviderView, ApiError> {
-        let provider = cluster.core.query(move |core| next_provider(core, &change)).await??;
+    async fn store_provider(&self, change: ProviderChange) -> Result<ProviderView, ApiError> {
+        let provider = self.core.query(move |core| next_provider(core, &change)).await??;
         if let Some(command) = &provider.command {
             check_executable(command).map_err(|reason| {
                 ApiError::user(reason)
@@ -48,11 +44,11 @@ impl Agent {
             })?;
         }
         let command = provider.command.clone();
-        let delta = cluster.changes.apply(Event::Provider(provider)).await?;
+        let delta = self.changes.apply(Event::Provider(provider)).await?;
         // The response must not depend on the next periodic check for the program.
-        cluster.core.event(Event::Provides(command)).await;
-        self.replicate(cluster, delta).await?;
-        cluster.core.query(view).await
+        self.core.event(Event::Provides(command)).await;
+        self.replicate(delta).await?;
+        self.core.query(view).await
     }
 }
 

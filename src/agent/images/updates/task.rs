@@ -1,7 +1,7 @@
 //! Checks registries, applies policies and sends the weekly report, while this host is the one that does so.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::DefaultHasher;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -101,7 +101,7 @@ impl Updater<'_> {
         };
         let (apps, garbage) = self.cluster.core.on_snapshot(survey).await?;
         for name in garbage {
-            self.agent.write_stored(self.cluster, name, None::<&()>, |_| true).await?;
+            self.cluster.write_stored(name, None::<&()>, |_| true).await?;
         }
         for (_, decisions) in apps.iter().filter(|(has_changed, _)| *has_changed) {
             self.save_journal(decisions).await?;
@@ -128,10 +128,7 @@ impl Updater<'_> {
 
     async fn save_journal(&self, decisions: &AppDecisions) -> Result<(), ApiError> {
         let name = store::journal_name(&decisions.app);
-        self.agent
-            .write_stored(self.cluster, name, Some(&decisions.journal), |_| true)
-            .await
-            .map(drop)
+        self.cluster.write_stored(name, Some(&decisions.journal), |_| true).await.map(drop)
     }
 
     /// Pulls the due images of an app, and submits them if they are still due after that.
@@ -264,9 +261,7 @@ impl Updater<'_> {
         }
         // Set first, so that a disk that rejects the write does not repeat the report in every round.
         self.undelivered = Some(Instant::now());
-        self.agent
-            .write_stored(self.cluster, store::reported_name(), Some(&reported), |_| true)
-            .await?;
+        self.cluster.write_stored(store::reported_name(), Some(&reported), |_| true).await?;
         match failed.is_empty() {
             true => self.undelivered = None,
             false => tracing::warn!(?failed, "cannot send the weekly report of outdated images"),

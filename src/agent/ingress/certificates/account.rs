@@ -5,7 +5,6 @@ use instant_acme::LetsEncrypt;
 use super::lego::Lego;
 use super::stored::{self, StoredCertificates};
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::ingress::middlewares::changes::require_support;
 use muster_api::{AcmeView, ApiError, ErrorKind, Principal, SetAcme};
 use muster_certificates::account::{register, update_contact};
@@ -24,18 +23,17 @@ pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Changes the settings. Registers an account if there is none with this CA.
     pub(super) async fn update_acme(
         &self,
-        cluster: &Cluster,
         principal: &Principal,
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {
         check(principal, &request)?;
-        let before = StoredCertificates::load(cluster).await?.account;
+        let before = StoredCertificates::load(self).await?.account;
         if request.off {
-            self.write_stored(cluster, stored::account(), None::<&()>, |_| true).await?;
+            self.write_stored(stored::account(), None::<&()>, |_| true).await?;
             return Ok(AcmeView::default());
         }
         let external = request.external.clone();
@@ -47,19 +45,19 @@ impl Agent {
         if provider.is_some() || sets_wildcards && !next.wildcards.is_empty() {
             // Any host may become the one that orders.
             let options = "`--dns-provider` and `--wildcard`";
-            cluster.core.query(|core| require_support(core.state(), options)).await??;
+            self.core.query(|core| require_support(core.state(), options)).await??;
         }
         if let Some(provider) = provider {
-            Lego { cluster, provider }.check().await?;
+            Lego { cluster: self, provider }.check().await?;
         }
-        next.changed = cluster.core.now().wall;
+        next.changed = self.core.now().wall;
         let is_same = |old: &&AcmeAccount| old.directory == next.directory && external.is_none();
         match before.as_ref().filter(is_same) {
             Some(old) if old.email == next.email => {}
             Some(_) => update_contact(&next).await?,
             None => (next.url, next.key) = register(&next, external).await?,
         }
-        self.write_stored(cluster, stored::account(), Some(&next), |_| true).await?;
+        self.write_stored(stored::account(), Some(&next), |_| true).await?;
         Ok(view(&next))
     }
 }

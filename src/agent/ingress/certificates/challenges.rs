@@ -61,7 +61,7 @@ impl ClusterSolver<'_> {
         let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
         let request = &calls::Challenge { challenge: challenge.clone(), is_over };
         let remote = others.into_iter().map(|(host, name)| async move {
-            let answer = agent.call(cluster, &host, request, HOST_TIMEOUT).await;
+            let answer = cluster.call(&host, request, HOST_TIMEOUT).await;
             answer.err().map(|error| (name, ApiError::from(error).message))
         });
         let local =

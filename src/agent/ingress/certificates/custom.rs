@@ -3,7 +3,6 @@
 use super::stored;
 use crate::cluster::Cluster;
 use crate::errors::not_found;
-use crate::handle::Agent;
 use muster_api::{
     AddCertificate, ApiError, CertificateAdded, OwnCertificateView, RemoveCertificate,
     StoredChanged, did_you_mean,
@@ -11,36 +10,34 @@ use muster_api::{
 use muster_certificates::x509;
 use muster_model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSeconds};
 
-impl Agent {
+impl Cluster {
     /// Checks a certificate and stores it for all hosts.
     pub(super) async fn store_certificate(
         &self,
-        cluster: &Cluster,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let AddCertificate { certificate, key } = request;
-        let certificate = validate(KeyPair { chain: certificate, key }, cluster.core.now().wall)?;
+        let certificate = validate(KeyPair { chain: certificate, key }, self.core.now().wall)?;
         let certificate_view = name_of(&certificate).map(|name| view(name, &certificate))?;
         let name = stored::certificate(&certificate_view.name);
         let entry = CertificateEntry { certificate: Some(certificate), failure: None };
-        let stored = self.write_stored(cluster, name, Some(&entry), |_| true).await?;
+        let stored = self.write_stored(name, Some(&entry), |_| true).await?;
         Ok(CertificateAdded { certificate: certificate_view, stored })
     }
 
     /// Removes a certificate that a user has added.
     pub(super) async fn delete_certificate(
         &self,
-        cluster: &Cluster,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let RemoveCertificate { name } = request;
-        let all = all(&stored::StoredCertificates::load(cluster).await?);
+        let all = all(&stored::StoredCertificates::load(self).await?);
         if !all.iter().any(|certificate| certificate.name == name) {
             let known = all.iter().map(|certificate| certificate.name.as_str());
             let hint = did_you_mean(&name, known, "run `muster ingress ls` to see all");
             return Err(not_found(format!("there is no custom certificate `{name}`"), hint));
         }
-        self.write_stored(cluster, stored::certificate(&name), None::<&()>, |_| true).await
+        self.write_stored(stored::certificate(&name), None::<&()>, |_| true).await
     }
 }
 

@@ -109,8 +109,7 @@ async fn create(
     let created = ca::create(cluster.identity.cluster(), scope, cluster.core.now().wall);
     let created =
         created.map_err(|error| ApiError::cluster(format!("cannot create a CA: {error}")))?;
-    let stored =
-        agent.write_stored(cluster, stored::authority(), Some(&created), is_wanted).await?;
+    let stored = cluster.write_stored(stored::authority(), Some(&created), is_wanted).await?;
     if stored.changed {
         tracing::info!(subject = created.subject, "created an ingress CA");
     }

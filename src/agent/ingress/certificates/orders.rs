@@ -114,7 +114,7 @@ impl OrderWorker {
                     known.is_none_or(|known| known.ordered.is_some() || known.ends <= now)
                 }
             };
-            let written = self.agent.write_stored(&self.cluster, name, Some(entry), is_wanted);
+            let written = self.cluster.write_stored(name, Some(entry), is_wanted);
             match written.await {
                 Ok(_) => return,
                 Err(error) => tracing::error!(host, %error, "cannot store a certificate"),

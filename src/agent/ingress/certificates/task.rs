@@ -202,7 +202,7 @@ impl Reconciler {
     ) -> Result<(), ApiError> {
         for host in obsolete(needed, &self.stored.entries, now) {
             let name = stored::certificate(&host);
-            self.agent.write_stored(&self.cluster, name, None::<&()>, |_| true).await?;
+            self.cluster.write_stored(name, None::<&()>, |_| true).await?;
         }
         Ok(())
     }

@@ -86,8 +86,8 @@ fn check_default(view: &ClusterView<'_>, default: &DefaultMiddleware) -> Result<
         if revision
             .is_none_or(|it| service.is_some_and(|name| it.deployment(&name.into()).is_none()))
         {
-            return Err(ApiError::user(format!("there is no project or service `{exempt}`"))
-                .hint("use `PROJECT` or `PROJECT/SERVICE` as in `muster ingress ls`"));
+            return Err(ApiError::user(format!("there is no app or service `{exempt}`"))
+                .hint("use `APP` or `APP/SERVICE` as in `muster ingress ls`"));
         }
     }
     Ok(())

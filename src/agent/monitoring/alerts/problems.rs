@@ -2,7 +2,8 @@
 
 use crate::volumes::backups;
 use muster_api::{
-    AppDetail, HostBackupsView, MissingData, Node, ReplicaView, ServiceView, WebAddressesView,
+    AppDetail, HostBackupsView, HostSummary, MissingData, ReplicaView, ServiceView,
+    WebAddressesView,
 };
 use muster_git::view::blocked;
 use muster_logic::core::Core;
@@ -20,8 +21,8 @@ const MESSAGE_MAX: usize = 300;
 
 /// Returns all problems except certificate problems.
 pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
-    let (view, nodes) = (core.view(), views::nodes(core));
-    let mut all: Vec<Alert> = nodes.iter().flat_map(host_alerts).collect();
+    let (view, hosts) = (core.view(), views::host_list(core));
+    let mut all: Vec<Alert> = hosts.iter().flat_map(host_alerts).collect();
     for (app, services) in views::all_services(core) {
         all.extend(services.iter().filter_map(|service| rollout_alert(&app, service)));
         all.extend(core.state().plan(&app).into_iter().flat_map(job_alerts));
@@ -30,7 +31,7 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         if services.iter().any(is_degraded)
             && let Ok(detail) = views::app(core, &app, wall)
         {
-            all.extend(service_alerts(&detail, &nodes));
+            all.extend(service_alerts(&detail, &hosts));
         }
     }
     let git = blocked(core).into_iter();
@@ -118,10 +119,10 @@ fn reason_suffix(reason: Option<&String>) -> String {
     reason.map(|reason| format!(": {reason}")).unwrap_or_default()
 }
 
-fn host_alerts(node: &Node) -> impl Iterator<Item = Alert> {
-    let name = &node.name;
-    let down = (node.liveness == Liveness::Dead).then_some((AlertKind::HostDown, "is down"));
-    let disk = match (node.state_disk_failing, node.disk_full) {
+fn host_alerts(summary: &HostSummary) -> impl Iterator<Item = Alert> {
+    let name = &summary.name;
+    let down = (summary.liveness == Liveness::Dead).then_some((AlertKind::HostDown, "is down"));
+    let disk = match (summary.state_disk_failing, summary.disk_full) {
         (true, _) => Some((AlertKind::DiskFull, "cannot write its state to disk")),
         (false, true) => Some((AlertKind::DiskFull, "has almost no free disk space")),
         (false, false) => None,
@@ -135,10 +136,10 @@ fn is_degraded(service: &ServiceView) -> bool {
 }
 
 /// Reports services that lack ready replicas, unless those are starting for the first time or waiting for their turn.
-fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
+fn service_alerts(detail: &AppDetail, hosts: &[HostSummary]) -> Vec<Alert> {
     let trouble = |replica: &ReplicaView| {
         let host = &replica.host;
-        if nodes.iter().any(|node| node.name == *host && node.liveness == Liveness::Dead) {
+        if hosts.iter().any(|summary| summary.name == *host && summary.liveness == Liveness::Dead) {
             return Some(format!(": host `{host}` is down"));
         }
         let is_bad = match replica.phase {

@@ -195,7 +195,7 @@ async fn save(
     for id in ids {
         if old.get(id) != new.get(id) {
             let name = StoredName::new(StoredKind::Alert, id);
-            agent.write_stored(cluster, name, new.get(id), |_| true).await?;
+            cluster.write_stored(name, new.get(id), |_| true).await?;
         }
     }
     Ok(())

@@ -53,7 +53,7 @@ async fn read(agent: &Agent, cluster: &Cluster) -> Result<Readings, ApiError> {
         let usage = match id {
             Some(id) if id == cluster.host => cluster.trends.machine(),
             Some(id) => {
-                let answer = agent.call(cluster, &id, request, RPC_TIMEOUT).await;
+                let answer = cluster.call(&id, request, RPC_TIMEOUT).await;
                 answer.ok().and_then(|mut series| series.pop()?.machine)
             }
             None => None,

@@ -167,13 +167,13 @@ impl<'m> Barrier<'m> {
             )
         } else {
             let request = calls::BackingUp { app, service, step, hosts };
-            self.agent.call(cluster, &coordinator, &request, RPC_TIMEOUT).await?
+            cluster.call(&coordinator, &request, RPC_TIMEOUT).await?
         };
         Ok((is_complete, is_busy))
     }
 }
 
-impl Agent {
+impl Cluster {
     /// Reports a step of a restore, and waits until all other hosts have completed it.
     ///
     /// # Errors
@@ -181,19 +181,18 @@ impl Agent {
     /// If another host has failed.
     pub(super) async fn complete(
         &self,
-        cluster: &Cluster,
         together: Option<&(HostId, u64)>,
         step: Step,
     ) -> Result<(), String> {
         let Some((starter, restore)) = together else { return Ok(()) };
         let mut last_heard = Instant::now();
         loop {
-            let answer = if *starter == cluster.host {
-                let all = cluster.backup_coordinator.complete(*restore, &cluster.host, step);
+            let answer = if *starter == self.host {
+                let all = self.backup_coordinator.complete(*restore, &self.host, step);
                 all.map_err(RpcError::from)
             } else {
                 let request = calls::Restoring { restore: *restore, step };
-                self.call(cluster, starter, &request, RPC_TIMEOUT).await
+                self.call(starter, &request, RPC_TIMEOUT).await
             };
             match answer {
                 Ok(true) => return Ok(()),

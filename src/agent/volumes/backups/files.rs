@@ -130,7 +130,7 @@ impl Agent {
         let call = calls::RestoreFiles { order: Box::new(order), path: path.as_str().to_owned() };
         let set_aside = match host == cluster.host {
             true => self.restore_path(cluster, &call.order, &call.path).await?,
-            false => self.call(cluster, &host, &call, COPY_TIMEOUT).await?,
+            false => cluster.call(&host, &call, COPY_TIMEOUT).await?,
         };
         Ok(FilesRestored { volume, host: call.order.host, set_aside })
     }

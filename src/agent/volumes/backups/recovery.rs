@@ -162,7 +162,7 @@ impl Agent {
         let missing = move |core: &Core| {
             objects.iter().filter_map(|object| object.change(core.state())).collect()
         };
-        self.change_stored(cluster, cluster.core.query(missing).await?).await.map(drop)
+        cluster.change_stored(cluster.core.query(missing).await?).await.map(drop)
     }
 
     /// Restores when backups are made and kept, unless a user has chosen that in this cluster. Describes the change.
@@ -193,9 +193,7 @@ impl Agent {
             return Ok(());
         }
         let progress = Recovery { predecessor: catalog.cluster.clone(), pending };
-        self.write_stored(cluster, Recovery::stored_name(), Some(&progress), |_| true)
-            .await
-            .map(drop)
+        cluster.write_stored(Recovery::stored_name(), Some(&progress), |_| true).await.map(drop)
     }
 }
 

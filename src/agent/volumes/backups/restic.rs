@@ -20,12 +20,13 @@ use muster_backups::restic::files::NEW_KNOWN_HOSTS;
 use muster_backups::restic::listing::{self, InnerPath};
 pub(super) use muster_backups::restic::output::SavedSnapshot;
 use muster_backups::restic::output::Summary;
-use muster_backups::restic::{APP, HOST_ROOT, output};
+use muster_backups::restic::{HOST_ROOT, output};
 use muster_backups::retention::expired;
 use muster_backups::settings::Recovery;
 use muster_logic::volumes::backups::Source;
 use muster_model::{BackupSettings, Snapshot, WallSeconds, is_path_name};
 use muster_storage::restic_memory;
+use muster_storage::temporary::APP;
 use muster_sync::SINGLE_FILE;
 
 const READ_CONFIG: [&str; 3] = ["cat", "config", "--no-lock"];
@@ -113,9 +114,7 @@ impl<'r> Restic<'r> {
             let id = self.identify(&Invocation::quick(&READ_CONFIG)).await?;
             let known =
                 id.map(|id| KnownRepository { address: self.settings.shown_repository(), id });
-            self.agent
-                .write_stored(self.cluster, KnownRepository::name(), known.as_ref(), |_| true)
-                .await?;
+            self.cluster.write_stored(KnownRepository::name(), known.as_ref(), |_| true).await?;
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Agent {
                 self.restore_local(cluster, &order).await
             } else {
                 let call = calls::RestoreVolumes(Box::new(order.clone()));
-                self.call(cluster, &host, &call, super::COPY_TIMEOUT).await.map_err(ApiError::from)
+                cluster.call(&host, &call, super::COPY_TIMEOUT).await.map_err(ApiError::from)
             };
             let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
             cluster.backup_coordinator.finish_host(
@@ -134,9 +134,7 @@ impl Agent {
             core.state().records().filter(is_it).cloned().collect()
         };
         let delta = Delta { records: cluster.core.query(own).await?, revisions: Vec::new() };
-        if let Err(error) =
-            self.call(cluster, peer, &calls::Store(Box::new(delta)), RPC_TIMEOUT).await
-        {
+        if let Err(error) = cluster.call(peer, &calls::Store(Box::new(delta)), RPC_TIMEOUT).await {
             tracing::info!(%peer, %error, "cannot report the replicas after a restore");
         }
         Ok(())
@@ -216,13 +214,13 @@ impl Agent {
         // A move may have begun during the download.
         let check = async || cluster.volumes_of(order).await.map_err(|error| error.message);
         check().await?;
-        self.complete(cluster, together, Step::Ready).await?;
+        cluster.complete(together, Step::Ready).await?;
         let names: Vec<&str> = restored.iter().map(|(name, _)| name.as_str()).collect();
         let frozen = names.iter().map(|name| ((*name).to_owned(), Freeze::Everyone)).collect();
         let replace = async {
             await_all(storage, &names, STOP_TIMEOUT).await?;
             check().await?;
-            self.complete(cluster, together, Step::Stopped).await?;
+            cluster.complete(together, Step::Stopped).await?;
             // A start that was ordered before the freeze may only now reach Docker.
             let blocked = cluster.mover.starts.block_when_released(storage, &names).await?;
             self.swap(cluster, &restored).await?;
@@ -230,7 +228,7 @@ impl Agent {
             // The other host may have got the previous data.
             check().await?;
             // A failure of another host does not undo what has changed here.
-            let _ = self.complete(cluster, together, Step::Done).await;
+            let _ = cluster.complete(together, Step::Done).await;
             Ok(())
         };
         cluster.while_frozen(frozen, replace).await

@@ -69,7 +69,7 @@ impl Agent {
             }
             let is_current = move |state: &State| protection::settings(state) == before;
             let stored =
-                self.write_stored(cluster, protection::stored_name(), Some(&settings), is_current);
+                cluster.write_stored(protection::stored_name(), Some(&settings), is_current);
             if stored.await?.changed {
                 return Ok(());
             }

@@ -77,7 +77,7 @@ impl Agent {
         Restic::with_settings(self, cluster, settings.clone()).remember().await?;
         let local = async { Ok(true) };
         let (_, unreachable_from) =
-            self.call_all(cluster, local, &calls::TryRepository, CHECK_TIMEOUT).await?;
+            cluster.call_all(local, &calls::TryRepository, CHECK_TIMEOUT).await?;
         Ok(BackupSettingsView { unreachable_from, ..view(&settings) })
     }
 
@@ -86,7 +86,7 @@ impl Agent {
         cluster: &Cluster,
         settings: &BackupSettings,
     ) -> Result<(), ApiError> {
-        self.write_stored(cluster, name(), Some(settings), |_| true).await.map(drop)
+        cluster.write_stored(name(), Some(settings), |_| true).await.map(drop)
     }
 
     /// Sets how often each backup is tested.
@@ -116,7 +116,7 @@ impl Agent {
         }
         let removals =
             [name(), KnownRepository::name()].map(|name| StoredChange { name, file: None });
-        self.change_stored(cluster, removals.into()).await
+        cluster.change_stored(removals.into()).await
     }
 }
 

@@ -65,7 +65,7 @@ impl Agent {
         Restic::new(self, cluster).await?.open().await?;
         let (local, call) =
             (self.test_apps(cluster, &request.apps), calls::TestBackups(request.clone()));
-        let (all, silent) = self.call_all(cluster, local, &call, COPY_TIMEOUT).await?;
+        let (all, silent) = cluster.call_all(local, &call, COPY_TIMEOUT).await?;
         let tests: Vec<TestedBackup> = all.into_iter().flat_map(|(_, tests)| tests).collect();
         match request.apps.iter().find(|app| !tests.iter().any(|test| test.apps.contains(*app))) {
             Some(app) if silent.is_empty() => {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
@@ -29,30 +28,29 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Agent {
+impl Cluster {
     /// Lets a volume continue from its copy, or only returns what would be lost.
     pub(crate) async fn handle_promote(
         &self,
-        cluster: &Cluster,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
-        let (now, dry_run) = (cluster.core.now().wall, request.dry_run);
+        let (now, dry_run) = (self.core.now().wall, request.dry_run);
         let query = move |core: &Core| {
             let (found, host) = prepare(&core.view(), &request, now)?;
             let coordinator = core.coordinator(&found.app).clone();
             Ok::<_, ApiError>((found, host, coordinator))
         };
-        let (found, host, coordinator) = cluster.core.query(query).await??;
+        let (found, host, coordinator) = self.core.query(query).await??;
         if dry_run {
             return Ok(found);
         }
         let (app, volume) = (found.app.clone(), found.volume.clone());
-        if coordinator == cluster.host {
-            self.plan_promotion(cluster, &app, volume, host).await?;
+        if coordinator == self.host {
+            self.plan_promotion(&app, volume, host).await?;
             return Ok(found);
         }
         let call = calls::Promote { app, volume, host };
-        self.call(cluster, &coordinator, &call, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
+        self.call(&coordinator, &call, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
         Ok(found)
     }
 
@@ -60,13 +58,12 @@ impl Agent {
     #[tracing::instrument(name = "volume", skip_all, fields(id = %volume))]
     pub(crate) async fn plan_promotion(
         &self,
-        cluster: &Cluster,
         app: &AppName,
         volume: String,
         host: HostId,
     ) -> Result<(), ApiError> {
         tracing::info!(%host, "promoting a standby copy");
-        cluster.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
+        self.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
         let deadline = Instant::now() + PLAN_TIMEOUT;
         loop {
             let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
@@ -75,14 +72,13 @@ impl Agent {
                 let takeover = takeovers.and_then(|all| all.get(&volume));
                 takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
             };
-            if cluster.core.query(query).await? {
+            if self.core.query(query).await? {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(ApiError::cluster("the app's coordinator did not plan the change")
-                    .hint(
-                        "run `muster host ls` to see which hosts are responding, and try again",
-                    ));
+                return Err(ApiError::self("the app's coordinator did not plan the change").hint(
+                    "run `muster host ls` to see which hosts are responding, and try again",
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

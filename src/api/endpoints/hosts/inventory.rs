@@ -10,14 +10,15 @@ use muster_model::ReplicaId;
 /// Devices and generic resources of a host with their reservations.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct NodeInventory {
+#[schemars(rename = "NodeInventory")]
+pub struct InventoryView {
     /// Devices that are assigned exclusively.
-    pub devices: Vec<NodeDevice>,
+    pub devices: Vec<DeviceView>,
     /// Generic resources by kind.
     pub resources: BTreeMap<String, Reserved>,
 }
 
-impl NodeInventory {
+impl InventoryView {
     /// Returns true if there are none.
     pub fn is_empty(&self) -> bool {
         self.devices.is_empty() && self.resources.is_empty()
@@ -26,7 +27,8 @@ impl NodeInventory {
 
 /// A device that is assigned to one replica at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct NodeDevice {
+#[schemars(rename = "NodeDevice")]
+pub struct DeviceView {
     /// Its id for `device_ids` in Compose files.
     pub id: String,
     /// Vendor such as `nvidia`, `amd` or `intel`.

@@ -2,7 +2,7 @@
 //! atomic.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 
 use age::secrecy::SecretString;

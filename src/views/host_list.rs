@@ -1,18 +1,18 @@
 //! Hosts as users see them.
 
 use super::inventory::inventory;
-use muster_api::Node;
+use muster_api::HostSummary;
 use muster_logic::core::Core;
 use muster_logic::plan::load_of_others;
 
 /// Returns every host that has reported its properties.
-pub fn nodes(core: &Core) -> Vec<Node> {
+pub fn host_list(core: &Core) -> Vec<HostSummary> {
     let view = core.view();
     let load = load_of_others(&view, None);
-    let mut nodes: Vec<Node> = view
+    let mut hosts: Vec<HostSummary> = view
         .hosts
         .iter()
-        .map(|(id, host)| Node {
+        .map(|(id, host)| HostSummary {
             id: (*id).clone(),
             name: host.facts.name.clone(),
             address: host.facts.address,
@@ -38,6 +38,6 @@ pub fn nodes(core: &Core) -> Vec<Node> {
             this: *id == core.me(),
         })
         .collect();
-    nodes.sort_by(|a, b| a.name.cmp(&b.name));
-    nodes
+    hosts.sort_by(|a, b| a.name.cmp(&b.name));
+    hosts
 }
