@@ -128,19 +128,19 @@ impl Backend for Agent {
     }
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
-        self.probe_peers(&*self.cluster()?).await
+        self.cluster()?.probe_peers().await
     }
 
     async fn network_report(&self) -> Result<NetworkReport, ApiError> {
-        self.probe_network(&*self.cluster()?).await
+        self.cluster()?.probe_network().await
     }
 
     async fn resolver(&self) -> Result<ResolverReport, ApiError> {
-        Ok(self.probe_resolver(&*self.cluster()?).await)
+        Ok(self.cluster()?.probe_resolver().await)
     }
 
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
-        self.merged_stats(&*self.cluster()?, app).await
+        self.cluster()?.merged_stats(app).await
     }
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {

@@ -24,7 +24,7 @@ use crate::hosts::admission::reserved_subnets::ReservedSubnets;
 use crate::hosts::renewal::Keys;
 use crate::images::rate_limit::RateLimit;
 use crate::ingress::certificates::cache::CertificateCache;
-use crate::volumes::backups::coordinator::BackupCoordinator;
+use crate::volumes::backups::coordinator::Backups;
 use crate::volumes::local_host::LocalHost;
 use muster_api::ApiError;
 use muster_docker::dynamic::Engine;
@@ -132,14 +132,9 @@ pub(super) struct Cluster {
     pub(super) floating: muster_network::floating::Lifecycle,
     /// Certificates of sites.
     pub(super) certificates: CertificateCache,
-    /// Allows one backup or restore at a time, so that no volume is copied twice.
-    pub(super) backup_lock: Semaphore,
-    /// Held while this host restores whole apps.
-    pub(super) recovery_lock: Semaphore,
+    pub(super) backups: Backups,
     /// Allows one check for newer images at a time, so that no registry is asked twice.
     pub(super) image_checks: Semaphore,
-    /// Coordinates backups and restores of several hosts.
-    pub(super) backup_coordinator: BackupCoordinator,
     /// Limits concurrent tests of the network paths to other hosts.
     pub(super) path_test_permits: Semaphore,
     /// Connections to other hosts.

@@ -195,7 +195,7 @@ impl GitDeploys for Agent {
         principal: &Principal,
         request: WebhookRequest,
     ) -> Result<NewWebhook, ApiError> {
-        let result = webhooks::create(self, &*self.cluster()?, request.clone()).await;
+        let result = webhooks::create(&*self.cluster()?, request.clone()).await;
         self.audited(
             principal,
             with_url("deploy webhook create", &request.url, result.is_ok()),
@@ -302,7 +302,7 @@ impl Agent {
     ) -> Result<StoredChanged, ApiError> {
         let key = name.clone();
         let exists = move |state: &State| state.stored_info(&key).is_some();
-        self.write_stored::<()>(cluster, name, None, exists).await
+        cluster.write_stored::<()>(name, None, exists).await
     }
 
     /// Stores a request for the polling host, and records it in the audit log. `add` gets the number of the request.

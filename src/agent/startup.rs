@@ -36,7 +36,7 @@ use crate::ingress::certificates::cache::CertificateCache;
 use crate::monitoring::trends::sampler;
 use crate::monitoring::{alerts, log_sinks};
 use crate::rpc::inbox::Inbox;
-use crate::volumes::backups::coordinator::BackupCoordinator;
+use crate::volumes::backups::coordinator::Backups;
 use crate::volumes::moves;
 use crate::volumes::{backups, standby};
 use crate::{autoscale, dns, git};
@@ -226,10 +226,8 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         ingress,
         certificates,
         floating,
-        backup_lock: Semaphore::new(1),
-        recovery_lock: Semaphore::new(1),
+        backups: Backups::default(),
         image_checks: Semaphore::new(1),
-        backup_coordinator: BackupCoordinator::default(),
         path_test_permits: Semaphore::new(paths::REQUESTS_MAX),
         transport,
         tokens,

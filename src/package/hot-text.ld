@@ -3697,7 +3697,7 @@ SECTIONS { .text.hot : {
 .text._ZN14muster_network8firewall8iptables6C*
 .text._ZN14muster_network8firewall8iptables6F*
 .text._ZN14muster_network8floating10interfaces1*
-.text._ZN14muster_network8floating8handover3*
+.text._ZN14muster_network8floating5drain3*
 .text._ZN14muster_network9*
 .text._ZN14muster_runtime10sup*
 .text._ZN14muster_runtime7version7Version3*

@@ -239,9 +239,7 @@ fn add_copies(
 pub fn move_plan(view: &ClusterView<'_>, name: &str) -> Option<MovePlan> {
     let MovableSet { revision, apps, from, obstacle } = movable_set(view, name)?;
     let refusal = obstacle.map(|obstacle| match obstacle {
-        MoveObstacle::Blocked(blocker) => {
-            advise(blocker.to_string(), blocker.remedy())
-        }
+        MoveObstacle::Blocked(blocker) => advise(blocker.to_string(), blocker.remedy()),
         MoveObstacle::Updating(app) => advise(
             format!("app `{app}` also uses it, and is being updated"),
             "try again in a moment",

@@ -56,7 +56,7 @@ impl Dashboard for Agent {
         let (what, new, result) = match settings {
             Some(settings) => {
                 let port = format!("port {}", settings.port);
-                ("dashboard enable", port, enable(self, &cluster, settings).await)
+                ("dashboard enable", port, enable(&cluster, settings).await)
             }
             None => {
                 let (name, exists) = (Settings::name(), |state: &_| Settings::of(state).is_some());
@@ -76,7 +76,7 @@ impl Dashboard for Agent {
     ) -> Result<Link, ApiError> {
         let cluster = self.cluster()?;
         super::tokens::deploy::refuse(&cluster, principal).await?;
-        let result = links::create(self, &cluster, principal, request).await;
+        let result = links::create(&cluster, principal, request).await;
         let what = "dashboard link".to_owned();
         match &result {
             Ok(link) => {
@@ -96,16 +96,12 @@ impl Dashboard for Agent {
         name: &str,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
-        let result = revoke(self, &cluster, name).await;
+        let result = revoke(&cluster, name).await;
         self.audited(principal, format!("dashboard revoke {name}"), result).await
     }
 }
 
-async fn enable(
-    agent: &Agent,
-    cluster: &Cluster,
-    served: DashboardSettings,
-) -> Result<StoredChanged, ApiError> {
+async fn enable(cluster: &Cluster, served: DashboardSettings) -> Result<StoredChanged, ApiError> {
     // The rules for the name of a certificate accept IPv4 addresses, too.
     let is_host = |name: &str| StoredName::new(StoredKind::Certificate, name).is_valid();
     if let Some(name) = served.names.iter().find(|name| !is_host(name) || name.contains('*')) {
@@ -120,13 +116,13 @@ async fn enable(
     if old.as_ref().is_none_or(|old| old.served.port != served.port) {
         server::await_port(served.port).await?;
     }
-    local::ensure_authority(agent, cluster, &served.names).await?;
+    local::ensure_authority(cluster, &served.names).await?;
     let epoch = old.map_or_else(secret::create, |old| old.epoch);
     cluster.write_stored(Settings::name(), Some(&Settings { served, epoch }), |_| true).await
 }
 
-async fn revoke(agent: &Agent, cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {
-    stored::end_sessions(agent, cluster, name).await?.ok_or_else(|| ApiError {
+async fn revoke(cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {
+    stored::end_sessions(cluster, name).await?.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: format!("`{name}` has no session, link or active account"),
         hint: Some("run `muster dashboard sessions` to see all of them".to_owned()),

@@ -178,9 +178,9 @@ impl Agent {
         }
         // Revoke what belongs to the name first: the command cannot be retried once the operator is removed.
         self.revoke_roles(cluster, &name).await?;
-        end_sessions(self, cluster, &name).await?;
+        end_sessions(cluster, &name).await?;
         let (stored, alive) = cluster.revoke_key(id.clone()).await?;
-        tokens::deploy::forget(self, cluster, &id).await?;
+        tokens::deploy::forget(cluster, &id).await?;
         tracing::warn!(%id, name, "removed a person from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })
     }

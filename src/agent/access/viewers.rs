@@ -19,7 +19,7 @@ pub(crate) fn settings(state: &State) -> ViewerSettings {
 
 pub(crate) async fn store(agent: &Agent, new: ViewerSettings) -> Result<StoredChanged, ApiError> {
     let differs = move |state: &State| state.stored_json(&stored_name()) != Some(new);
-    agent.write_stored(&*agent.cluster()?, stored_name(), Some(&new), differs).await
+    agent.cluster()?.write_stored(stored_name(), Some(&new), differs).await
 }
 
 #[cfg(test)]

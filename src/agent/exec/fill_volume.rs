@@ -14,7 +14,7 @@ use super::KEEPALIVE_INTERVAL;
 use super::copy::archive_stream;
 use crate::volumes::local_host::LocalHost;
 use muster_api::{ApiError, FillVolume, Frame, Frames};
-use muster_data_steps::{Content, Place, incoming};
+use muster_data_steps::{Content, Host, Place, incoming};
 use muster_docker::CreateVolume;
 use muster_model::{Failure, VOLUME_EXISTS, VolumeSpec, is_path_name};
 use muster_storage::{blocking, find, write_failure};

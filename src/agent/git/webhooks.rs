@@ -35,7 +35,6 @@ fn view(core: &Core, hook: &Webhook) -> WebhookView {
 }
 
 pub(super) async fn create(
-    agent: &Agent,
     cluster: &Cluster,
     WebhookRequest { url, port }: WebhookRequest,
 ) -> Result<NewWebhook, ApiError> {

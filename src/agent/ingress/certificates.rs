@@ -76,7 +76,7 @@ impl WebAddresses for Agent {
         request: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
         let cluster = self.cluster()?;
-        let result = local::rotate(self, &cluster, request).await;
+        let result = local::rotate(&cluster, request).await;
         let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
         let what = "ingress ca rotate".to_owned();
         let changed = AuditChange::to(what, new.unwrap_or_default());

@@ -43,7 +43,7 @@ impl Agent {
         };
         let remove = async {
             cluster.core.query(exists).await??;
-            self.write_stored::<()>(&cluster, name, None, |_| true).await
+            cluster.write_stored::<()>(name, None, |_| true).await
         };
         self.audited(principal, what, remove.await).await
     }

@@ -53,9 +53,9 @@ impl Cluster {
             .query(move |core| (core.membership().address(&host), core.view().host_name(&host)));
         let (address, name) = found.await?;
         let address = address
-            .ok_or_else(|| ApiError::self(format!("host `{name}` is not a known member")))?;
+            .ok_or_else(|| ApiError::cluster(format!("host `{name}` is not a known member")))?;
         let unreachable = |error: TransportError| {
-            let silent = ApiError::self(format!("no response from host `{name}`: {error}"));
+            let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
             RpcError::Unreachable(silent.hint(
                 "run `muster host ls` to see its state, and try again once it is back or considered \
                  dead",
@@ -65,7 +65,7 @@ impl Cluster {
         let sent = large_requests::request(&self.transport, to, address, request.encode(), limit);
         let response = Box::pin(sent).instrument(span).await.map_err(unreachable)?;
         let response = C::decode_response(&response).map_err(|error| {
-            ApiError::self(format!(
+            ApiError::cluster(format!(
                 "host `{name}` sent a response that this version does not support: {error}"
             ))
         })?;

@@ -106,14 +106,14 @@ impl Agent {
                 reply(self.try_repository(cluster).await.map(|()| true))
             }
             Request::BackingUp(calls::BackingUp { app, service, step, hosts }, reply) => {
-                let mut barriers = cluster.backup_coordinator.barriers();
+                let mut barriers = cluster.backups.coordinator.barriers();
                 reply(Ok(barriers.complete((app, service), (&from, step), &hosts)))
             }
             Request::RestoreVolumes(call, reply) => {
                 reply(self.restore_for_peer(cluster, &from, &call.0).await)
             }
             Request::Restoring(call, reply) => {
-                reply(cluster.backup_coordinator.complete(call.restore, &from, call.step))
+                reply(cluster.backups.coordinator.complete(call.restore, &from, call.step))
             }
             Request::Promote(call, reply) => {
                 reply(cluster.plan_promotion(&call.app, call.volume, call.host).await)

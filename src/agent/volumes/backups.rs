@@ -58,7 +58,7 @@ use muster_views::revision_error;
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Maximum wait for [`Cluster::backup_lock`]. Without it, two operations on the same hosts could deadlock.
+/// Maximum wait for `Backups::lock`. Without it, two operations on the same hosts could deadlock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
@@ -314,7 +314,7 @@ impl Agent {
 impl Cluster {
     /// Acquires the lock that serializes backups, restores and snapshots. Fails after [`LOCK_TIMEOUT`].
     pub(super) async fn await_backup_lock(&self) -> Result<SemaphorePermit<'_>, ApiError> {
-        let permit = tokio::time::timeout(LOCK_TIMEOUT, self.backup_lock.acquire()).await;
+        let permit = tokio::time::timeout(LOCK_TIMEOUT, self.backups.lock.acquire()).await;
         permit.ok().and_then(Result::ok).ok_or_else(|| {
             let seconds = LOCK_TIMEOUT.as_secs();
             ApiError::user(format!("a backup or restore is still in progress after {seconds} s"))
@@ -322,7 +322,7 @@ impl Cluster {
         })
     }
 
-    /// Changes what this host reports about its backups. The caller holds [`Cluster::backup_lock`].
+    /// Changes what this host reports about its backups. The caller holds `Backups::lock`.
     async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
         let mut report = self.core.query(local_report).await?;
         change(&mut report);

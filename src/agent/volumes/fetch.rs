@@ -12,7 +12,7 @@ use super::local_host::LocalHost;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, CopyVolume, VolumeCopied};
-use muster_data_steps::incoming;
+use muster_data_steps::{Host, incoming};
 use muster_docker::CreateVolume;
 use muster_logic::core::Core;
 use muster_logic::placement::schedule;

@@ -1,7 +1,7 @@
 //! Stores the settings of `volume protect`, measures data for its plan, and applies them to running apps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::DefaultHasher;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

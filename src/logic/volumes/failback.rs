@@ -212,7 +212,10 @@ impl Subject<'_> {
             (host.facts.disk_full, "its disk is full"),
             (host.facts.store_failing, "its disk rejects writes"),
             (!host.facts.missing_data.is_empty(), "it is missing data"),
-            (has_old_data, "it has not turned its outdated data into a local copy; is its disk mounted?"),
+            (
+                has_old_data,
+                "it has not turned its outdated data into a local copy; is its disk mounted?",
+            ),
         ];
         let problem = problems.into_iter().find_map(|(is, text)| is.then(|| text.to_owned()));
         problem.or_else(|| self.rejection(to))

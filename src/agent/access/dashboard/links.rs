@@ -13,7 +13,7 @@ use crate::handle::Agent;
 use crate::ingress::certificates::dashboard::older_hosts;
 use crate::rpc::calls::UseLink;
 use muster_api::{ApiError, Link, LinkRequest, Principal, SignedIn, forbidden};
-use muster_dashboard::secret;
+use muster_dashboard::{Sessions, secret};
 use muster_logic::core::Core;
 use muster_model::{HostId, Role, WallSeconds};
 use muster_views::hosts;
@@ -26,7 +26,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates a link, and stores it durably on min(2, live) hosts.
 pub(super) async fn create(
-    agent: &Agent,
     cluster: &Cluster,
     principal: &Principal,
     request: LinkRequest,
@@ -51,7 +50,6 @@ pub(super) async fn create(
 
 /// Signs in a browser through `host`, the only one that accepts its code.
 pub(super) async fn forward(
-    agent: &Agent,
     cluster: &Cluster,
     host: &HostId,
     request: UseLink,

@@ -49,7 +49,7 @@ pub(super) async fn finish(
         let (provider, client) = provider(&cluster).await?;
         let _permit = REQUESTS.acquire().await;
         let identity = client.finish(redirect, code, verifier).await.map_err(explain)?;
-        create_session(agent, &cluster, (provider, identity), from).await
+        create_session(&cluster, (provider, identity), from).await
     };
     let result = result.await;
     match &result {
@@ -82,7 +82,6 @@ fn explain(error: OidcError) -> ApiError {
 
 /// Returns the session and its token.
 async fn create_session(
-    agent: &Agent,
     cluster: &Cluster,
     (provider, identity): (Provider, Identity),
     from: SocketAddr,

@@ -45,7 +45,7 @@ impl SingleSignOn for Agent {
     ) -> Result<StoredChanged, ApiError> {
         let groups = request.groups.iter().map(|(group, role)| format!(", {group}={role}"));
         let new = format!("{}{}", request.issuer, String::from_iter(groups));
-        let result = set(self, &*self.cluster()?, request).await;
+        let result = set(&*self.cluster()?, request).await;
         let change = AuditChange::to("dashboard enable --oidc".to_owned(), new);
         self.audit_change(&principal.by(), change, &result).await;
         result
@@ -53,8 +53,7 @@ impl SingleSignOn for Agent {
 
     async fn unset_oidc(&self, principal: &Principal) -> Result<StoredChanged, ApiError> {
         let exists = |state: &State| state.stored_info(&Provider::name()).is_some();
-        let result =
-            self.write_stored(&*self.cluster()?, Provider::name(), None::<&()>, exists).await;
+        let result = self.cluster()?.write_stored(Provider::name(), None::<&()>, exists).await;
         self.audited(principal, "dashboard enable --oidc none".to_owned(), result).await
     }
 
@@ -64,7 +63,7 @@ impl SingleSignOn for Agent {
         request: AllowAccount,
     ) -> Result<AccountAllowed, ApiError> {
         let operation = format!("dashboard allow {} {}", request.name, request.subject);
-        let result = allow(self, &*self.cluster()?, principal, request).await;
+        let result = allow(&*self.cluster()?, principal, request).await;
         let role = result.as_ref().ok().and_then(|allowed| allowed.account.role);
         let change = AuditChange::to(operation, role.map(|it| it.to_string()).unwrap_or_default());
         self.audit_change(&principal.by(), change, &result).await;
@@ -83,11 +82,7 @@ pub(super) fn client(state: &State, provider: &Provider) -> muster_oidc::Provide
     }
 }
 
-async fn set(
-    agent: &Agent,
-    cluster: &Cluster,
-    request: SetOidc,
-) -> Result<StoredChanged, ApiError> {
+async fn set(cluster: &Cluster, request: SetOidc) -> Result<StoredChanged, ApiError> {
     let SetOidc { issuer, client_id, client_secret, groups } = request;
     if client_id.trim().is_empty() {
         return Err(ApiError::user("the client id is empty")
@@ -123,7 +118,6 @@ async fn set(
 }
 
 async fn allow(
-    agent: &Agent,
     cluster: &Cluster,
     principal: &Principal,
     AllowAccount { name, subject, role }: AllowAccount,

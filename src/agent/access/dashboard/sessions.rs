@@ -73,7 +73,7 @@ impl Sessions for StoredSessions {
         let cluster = self.agent.cluster()?;
         if link.host != cluster.host {
             let request = crate::rpc::calls::UseLink { code: code.to_owned(), browser: from };
-            return super::links::forward(&self.agent, &cluster, &link.host, request).await;
+            return super::links::forward(&cluster, &link.host, request).await;
         }
         let token = stored::new_secret(stored::slot_of(code));
         let expires = WallSeconds(cluster.core.now().wall.0 + link.session_seconds);

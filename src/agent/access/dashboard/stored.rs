@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::accounts::{self, Account};
 use crate::apps::stored::managed::decode;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{AccountView, ApiError, DashboardSettings, StoredChanged};
 use muster_dashboard::secret;
 use muster_logic::core::Core;
@@ -82,7 +81,6 @@ fn host_of(slot: &str) -> HostId {
 
 /// Ends the sessions and links of a person, and blocks their accounts at the provider. Returns `None` if there are none.
 pub(crate) async fn end_sessions(
-    agent: &Agent,
     cluster: &Cluster,
     user: &str,
 ) -> Result<Option<StoredChanged>, ApiError> {

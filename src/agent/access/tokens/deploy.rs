@@ -100,10 +100,10 @@ pub(super) fn views(core: &Core) -> Vec<TokenView> {
 }
 
 /// Deletes the record of a removed member, if it was a token.
-pub(crate) async fn forget(agent: &Agent, cluster: &Cluster, id: &HostId) -> Result<(), ApiError> {
+pub(crate) async fn forget(cluster: &Cluster, id: &HostId) -> Result<(), ApiError> {
     let (name, key) = (stored_name(id), stored_name(id));
-    let removed = agent
-        .write_stored::<()>(cluster, name, None, move |state| state.stored_info(&key).is_some());
+    let removed =
+        cluster.write_stored::<()>(name, None, move |state| state.stored_info(&key).is_some());
     removed.await.map(drop)
 }
 

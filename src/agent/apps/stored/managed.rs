@@ -42,7 +42,7 @@ impl Cluster {
     ) -> Result<StoredChanged, ApiError> {
         let bytes = content.map(serde_json::to_vec).transpose();
         let bytes =
-            bytes.map_err(|error| ApiError::self(format!("bug: cannot encode: {error}")))?;
+            bytes.map_err(|error| ApiError::cluster(format!("bug: cannot encode: {error}")))?;
         if bytes.as_ref().is_some_and(|bytes| bytes.len() > name.kind.kib_max() * 1024) {
             let max = name.kind.kib_max();
             return Err(ApiError::user(format!("the {name} is larger than {max} KiB")));

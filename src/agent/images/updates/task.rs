@@ -1,7 +1,7 @@
 //! Checks registries, applies policies and sends the weekly report, while this host is the one that does so.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::DefaultHasher;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
 use muster_certificates::acme::{ChallengeResponse, ChallengeSolver};
@@ -24,7 +23,6 @@ const STDERR_MAX: usize = 300;
 
 /// Uses the hosts of this cluster, or the program.
 pub(super) struct ClusterSolver<'a> {
-    pub(super) agent: &'a Agent,
     pub(super) cluster: &'a Cluster,
     pub(super) program: Option<&'a str>,
 }
@@ -57,7 +55,7 @@ impl ClusterSolver<'_> {
     /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others
     /// may suffice.
     async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {
-        let Self { agent, cluster, program: _ } = self;
+        let Self { cluster, program: _ } = self;
         let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
         let request = &calls::Challenge { challenge: challenge.clone(), is_over };
         let remote = others.into_iter().map(|(host, name)| async move {

@@ -5,7 +5,6 @@ use super::stored::{self, StoredCertificates};
 use crate::access::dashboard::stored::Settings;
 use crate::apps::stored::managed::decode;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{ApiError, RotateLocalAuthority, StoredChanged};
 use muster_certificates::ca;
 use muster_logic::core::Core;
@@ -58,11 +57,7 @@ impl Subjects {
 }
 
 /// Creates the cluster's CA if there is none, or if it expires soon. It covers `names` and those in use.
-pub(crate) async fn ensure_authority(
-    agent: &Agent,
-    cluster: &Cluster,
-    names: &[String],
-) -> Result<(), ApiError> {
+pub(crate) async fn ensure_authority(cluster: &Cluster, names: &[String]) -> Result<(), ApiError> {
     let (stored, now) = (StoredCertificates::load(cluster).await?, cluster.core.now().wall);
     if stored.needs_authority(now) {
         let mut scope = Scope::local();
@@ -70,14 +65,13 @@ pub(crate) async fn ensure_authority(
         let scope = Subjects::of(cluster, &stored).await?.added_to(scope);
         // Never overwrite one that a user has created in the meantime.
         let is_unchanged = move |state: &State| current(state) == stored.authority;
-        create(agent, cluster, &scope, is_unchanged).await?;
+        create(cluster, &scope, is_unchanged).await?;
     }
     Ok(())
 }
 
 /// Replaces the cluster's CA. Every host reissues its certificates when it receives the new one.
 pub(super) async fn rotate(
-    agent: &Agent,
     cluster: &Cluster,
     request: RotateLocalAuthority,
 ) -> Result<(LocalAuthority, StoredChanged), ApiError> {
@@ -97,11 +91,10 @@ pub(super) async fn rotate(
         scope =
             Subjects::of(cluster, &StoredCertificates::load(cluster).await?).await?.added_to(scope);
     }
-    create(agent, cluster, &scope, |_| true).await
+    create(cluster, &scope, |_| true).await
 }
 
 async fn create(
-    agent: &Agent,
     cluster: &Cluster,
     scope: &Scope,
     is_wanted: impl FnOnce(&State) -> bool + Send + 'static,

@@ -97,7 +97,7 @@ impl OrderWorker {
         let account = account::open(settings, http).await?;
         let known = entry.certificate.as_ref().filter(|_| order.renews);
         let replaces = known.and_then(identifier);
-        let proofs = ClusterSolver { agent, cluster, program: settings.dns_command.as_deref() };
+        let proofs = ClusterSolver { cluster, program: settings.dns_command.as_deref() };
         let (pair, proof) = obtain(&account, order, replaces, &proofs).await?;
         x509::parse(pair, ordered(proof))
     }

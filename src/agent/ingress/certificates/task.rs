@@ -219,7 +219,7 @@ impl Reconciler {
         let missing = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
         let missing: Vec<&String> = missing.map(|(host, _)| host).collect();
         if orders && !missing.is_empty() && self.stored.needs_authority(now) {
-            local::ensure_authority(&self.agent, &self.cluster, &[]).await?;
+            local::ensure_authority(&self.cluster, &[]).await?;
         }
         if self.signer != self.stored.authority {
             // After a rotation, all certificates are reissued.

@@ -130,7 +130,7 @@ impl AlertSender {
         found.extend(breaches.map(|it| problems::alert(it.kind, &it.subject, &it.message)));
         self.tracker.observe(now, found, &open);
         self.deliver(cluster, &channels, &mut open).await;
-        if let Err(error) = save(agent, cluster, &saved, &open).await {
+        if let Err(error) = save(cluster, &saved, &open).await {
             tracing::debug!(%error, "cannot record which alerts were sent");
             self.unsaved = Some(open);
         }
@@ -185,12 +185,7 @@ impl AlertSender {
 }
 
 /// Stores the differences between two versions of the open alerts.
-async fn save(
-    agent: &Agent,
-    cluster: &Cluster,
-    old: &OpenAlerts,
-    new: &OpenAlerts,
-) -> Result<(), ApiError> {
+async fn save(cluster: &Cluster, old: &OpenAlerts, new: &OpenAlerts) -> Result<(), ApiError> {
     let ids: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     for id in ids {
         if old.get(id) != new.get(id) {

@@ -40,14 +40,14 @@ impl UsageWatch {
         if now >= self.due || *channels != self.channels {
             (self.due, self.channels) = (now + POLL_INTERVAL, channels.clone());
             let is_off = channels.values().all(|channel| channel.effective_thresholds().is_empty());
-            let readings = if is_off { Readings::new() } else { read(agent, cluster).await? };
+            let readings = if is_off { Readings::new() } else { read(cluster).await? };
             self.breaches.observe(now, &readings, channels, open);
         }
         Ok(())
     }
 }
 
-async fn read(agent: &Agent, cluster: &Cluster) -> Result<Readings, ApiError> {
+async fn read(cluster: &Cluster) -> Result<Readings, ApiError> {
     let request = &calls::Trends { app: None, window: Window::latest(cluster.core.now().wall) };
     let asked = cluster.core.query(hosts).await?.into_iter().map(|(name, id)| async move {
         let usage = match id {

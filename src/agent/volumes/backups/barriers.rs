@@ -160,7 +160,7 @@ impl<'m> Barrier<'m> {
         let is_complete = if hosts.len() < 2 {
             true
         } else if coordinator == cluster.host {
-            cluster.backup_coordinator.barriers().complete(
+            cluster.backups.coordinator.barriers().complete(
                 (app, service),
                 (&cluster.host, step),
                 &hosts,
@@ -188,7 +188,7 @@ impl Cluster {
         let mut last_heard = Instant::now();
         loop {
             let answer = if *starter == self.host {
-                let all = self.backup_coordinator.complete(*restore, &self.host, step);
+                let all = self.backups.coordinator.complete(*restore, &self.host, step);
                 all.map_err(RpcError::from)
             } else {
                 let request = calls::Restoring { restore: *restore, step };

@@ -4,9 +4,31 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use tokio::sync::Semaphore;
+
 use muster_api::ApiError;
 use muster_logic::volumes::backups::together::{Barriers, Progress, Step};
 use muster_model::HostId;
+
+/// The backups and restores that are running on this host.
+#[derive(Debug)]
+pub(crate) struct Backups {
+    /// Allows one backup or restore at a time, so that no volume is copied twice.
+    pub(crate) lock: Semaphore,
+    /// Held while this host restores whole apps.
+    pub(crate) recovery_lock: Semaphore,
+    pub(crate) coordinator: BackupCoordinator,
+}
+
+impl Default for Backups {
+    fn default() -> Self {
+        Self {
+            lock: Semaphore::new(1),
+            recovery_lock: Semaphore::new(1),
+            coordinator: BackupCoordinator::default(),
+        }
+    }
+}
 
 /// Tracks backups across hosts that this host coordinates, and restores that it started.
 #[derive(Debug, Default)]

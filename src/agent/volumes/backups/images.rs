@@ -23,7 +23,7 @@ const NOT_IN_BACKUP: &str =
 const CHUNK_SIZE: usize = 256 << 10;
 
 impl Cluster {
-    /// Backs up the images of an app. The caller holds [`Cluster::backup_lock`].
+    /// Backs up the images of an app. The caller holds `Backups::lock`.
     pub(super) async fn back_up_images(
         &self,
         restic: &Restic<'_>,
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Loads the given images from a snapshot. Other hosts then fetch them from this host. The caller holds
-    /// [`Cluster::backup_lock`].
+    /// `Backups::lock`.
     pub(super) async fn restore_images(
         &self,
         restic: &Restic<'_>,

@@ -47,8 +47,11 @@ impl Agent {
     ) -> Result<AppsRestored, ApiError> {
         cluster.check_name(&request).await?;
         // A run whose client has gone away may still be at work.
-        let _guard =
-            if request.dry_run { None } else { Some(cluster.recovery_lock.acquire().await) };
+        let _guard = if request.dry_run {
+            None
+        } else {
+            Some(cluster.backups.recovery_lock.acquire().await)
+        };
         let restic = Restic::new(self, cluster).await?;
         let (all, progress) = (
             restic.everything().await?,

@@ -135,7 +135,7 @@ impl<'r> Restic<'r> {
         }
     }
 
-    /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backup_lock`].
+    /// Does the same, but waits for a server that does not respond. The caller holds `Backups::lock`.
     pub(super) async fn await_open(&self) -> Result<(), ResticError> {
         let mut call = Invocation::new(&READ_CONFIG);
         call.activity = Some("opening the repository".to_owned());

@@ -90,7 +90,7 @@ impl Agent {
     ) {
         let number = wall_millis();
         if by_host.len() > 1 {
-            cluster.backup_coordinator.begin(number, by_host.keys().cloned());
+            cluster.backups.coordinator.begin(number, by_host.keys().cloned());
             let together = (cluster.host.clone(), number);
             by_host.values_mut().for_each(|order| order.together = Some(together.clone()));
         }
@@ -102,7 +102,7 @@ impl Agent {
                 cluster.call(&host, &call, super::COPY_TIMEOUT).await.map_err(ApiError::from)
             };
             let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
-            cluster.backup_coordinator.finish_host(
+            cluster.backups.coordinator.finish_host(
                 number,
                 &host,
                 result.as_ref().err().map(failed),
@@ -116,7 +116,7 @@ impl Agent {
             });
             failed.for_each(|volume| volume.failure = Some(error.message.clone()));
         }
-        cluster.backup_coordinator.end(number);
+        cluster.backups.coordinator.end(number);
     }
 
     /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could

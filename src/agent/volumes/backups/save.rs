@@ -29,7 +29,7 @@ impl Agent {
         HostBackup { request, run }: &HostBackup,
         is_scheduled: bool,
     ) -> Result<HostBackedUp, ApiError> {
-        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
         let restic = Restic::new(self, cluster).await?.for_run(*run);
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         cluster.update_folders().await;

@@ -78,7 +78,7 @@ fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
     }
 }
 
-/// Callers hold [`Cluster::backup_lock`].
+/// Callers hold `Backups::lock`.
 impl Agent {
     /// Replaces the content of frozen volumes with that of their temporary ones.
     ///

@@ -46,7 +46,7 @@ impl Cluster {
             forget_deleted(&core.view(), &mut report).then_some(report)
         };
         // A backup that is running updates the report.
-        let Ok(_guard) = self.backup_lock.try_acquire() else { return Ok(()) };
+        let Ok(_guard) = self.backups.lock.try_acquire() else { return Ok(()) };
         match self.core.query(shortened).await? {
             Some(new) => self.report_backups(|report| *report = new).await,
             None => Ok(()),
@@ -61,7 +61,7 @@ impl Agent {
         cluster: &Cluster,
         started: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
         let failed = |error: EngineError| ApiError::cluster(error.sentence());
         TOOL.remove_leftovers(&*self.engine, started).await.map_err(failed)?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
@@ -89,7 +89,7 @@ impl Agent {
             self.remove_old_backups(cluster, round).await?;
         }
         if is_new {
-            let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
         }
         if let Some(at) = at {
@@ -99,7 +99,7 @@ impl Agent {
                 true,
             )
             .await?;
-            let guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            let guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| report.finished = at).await?;
             drop(guard);
             self.run_due_tests(cluster, true).await?;
@@ -113,7 +113,7 @@ impl Agent {
         cluster: &Cluster,
         round: WallSeconds,
     ) -> Result<(), ApiError> {
-        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
         let result = Restic::new(self, cluster).await?.clean_up().await;
         let problem = result.err().map(|error| error.to_string());
         let note = |report: &mut HostBackups| {

@@ -29,7 +29,7 @@ impl Agent {
         &self,
         cluster: &Cluster,
     ) -> Result<BackupsChecked, ApiError> {
-        let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+        let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
         let check = async {
             let restic = Restic::new(self, cluster).await?;
             // Fails soon if the server does not respond.
@@ -110,7 +110,7 @@ impl Agent {
         let (mut tests, mut all) = (Vec::new(), Vec::<Snapshot>::new());
         for name in names {
             // For each, so that a restore need not wait for all.
-            let _guard = cluster.backup_lock.acquire().await.map_err(|_| stopping())?;
+            let _guard = cluster.backups.lock.acquire().await.map_err(|_| stopping())?;
             let (restic, mut report) =
                 (Restic::new(self, cluster).await?, cluster.core.query(local_report).await?);
             let Some(backup) = report.volumes.remove(&name).or(report.definitions.remove(&name))

@@ -24,7 +24,7 @@ impl Agent {
         cluster: &Cluster,
         task: &Task,
     ) -> Result<Result<(), String>, String> {
-        let _permit = cluster.backup_lock.acquire().await.map_err(|error| error.to_string())?;
+        let _permit = cluster.backups.lock.acquire().await.map_err(|error| error.to_string())?;
         // Completes the exchange of an agent that died, after which the snapshot is gone.
         self.recover(cluster).await?;
         self.check_last_swap().await?;

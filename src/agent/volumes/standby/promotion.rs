@@ -76,9 +76,10 @@ impl Cluster {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(ApiError::self("the app's coordinator did not plan the change").hint(
-                    "run `muster host ls` to see which hosts are responding, and try again",
-                ));
+                return Err(ApiError::cluster("the app's coordinator did not plan the change")
+                    .hint(
+                        "run `muster host ls` to see which hosts are responding, and try again",
+                    ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

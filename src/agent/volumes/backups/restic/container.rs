@@ -42,7 +42,7 @@ pub(super) struct Invocation {
     pub(super) usage: DiskUsage,
     /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
     pub(super) fail_fast: bool,
-    /// Describes the call to users. Only set by callers that hold [`Cluster::backup_lock`].
+    /// Describes the call to users. Only set by callers that hold `Backups::lock`.
     pub(super) activity: Option<String>,
     /// Its standard input.
     pub(super) input: Option<String>,
