@@ -1,11 +1,20 @@
 //! What the `command` of a revision means. Hosts of all versions store and exchange it as text, and only this file
 //! parses that text.
 
-use crate::{
-    AUTO_UPDATE_COMMAND, AUTOMATIC_SUFFIX, AWAITS_RESTORE_SUFFIX, PROTECT_COMMAND,
-    REHEARSAL_COMMAND, RESTORE_COMMAND, SERVE_COMMAND,
-};
-
+/// First word of the command of an automatic update, in the history.
+pub const AUTO_UPDATE_COMMAND: &str = "auto-update";
+/// The [command](crate::Origin::command) of a revision that resets [`crate::BehindProxy`].
+pub const SERVE_COMMAND: &str = "ingress serve";
+/// Start of the command of a revision that comes from a backup.
+pub const RESTORE_COMMAND: &str = "restore ";
+/// End of that command while the app's data has not been restored yet.
+pub const AWAITS_RESTORE_SUFFIX: &str = " (waiting for data)";
+/// Command of revisions that only apply [`crate::Protection`] to an app.
+pub const PROTECT_COMMAND: &str = "volume protect";
+/// End of the command of a revision that undoes an update with a snapshot.
+pub const AUTOMATIC_SUFFIX: &str = " (automatic)";
+/// Command of the revisions of a rehearsal.
+pub const REHEARSAL_COMMAND: &str = "up --rehearse";
 /// Start of the command that moves data. The volume and the name of the target host follow.
 pub const MOVE_COMMAND: &str = "volume mv ";
 /// The command of the helper app that `muster migrate` deploys.

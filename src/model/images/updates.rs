@@ -14,8 +14,6 @@ use crate::{ContainerSpec, ImagePin};
 pub const IMAGE_SOURCE_LABEL: &str = "muster.image-source";
 /// Label with the seconds between checks for a new digest (`pull_policy: daily`).
 pub const PULL_INTERVAL_LABEL: &str = "muster.pull-interval";
-/// First word of the command of an automatic update, in the history.
-pub const AUTO_UPDATE_COMMAND: &str = "auto-update";
 /// Maximum of [`UpdateRules::after_seconds`].
 pub const UPDATE_DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 

@@ -10,9 +10,6 @@ use crate::{AppName, HostId, Route, ServiceName};
 /// The TCP ports of the ingress, for HTTP and HTTPS.
 pub const WEB_PORTS: [u16; 2] = [80, 443];
 
-/// The [command](crate::Origin::command) of a revision that resets [`BehindProxy`].
-pub const SERVE_COMMAND: &str = "ingress serve";
-
 /// The hosts whose ingress must not serve the labels of an app, because it has run behind a reverse proxy of the user.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

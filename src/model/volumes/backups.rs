@@ -14,10 +14,6 @@ pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
 pub const TEST_DAYS: u32 = 30;
 /// The name under which the cluster's settings are saved. No volume can have it.
 pub const SETTINGS_SNAPSHOT: &str = "muster.backup/settings";
-/// Start of the command of a revision that comes from a backup.
-pub const RESTORE_COMMAND: &str = "restore ";
-/// End of that command while the app's data has not been restored yet.
-pub const AWAITS_RESTORE_SUFFIX: &str = " (waiting for data)";
 /// Follows the name of an app in the name under which its definition is saved.
 const DEFINITION_SUFFIX: &str = "/definition";
 /// Backends that restic supports in its own image, apart from folders.

@@ -10,9 +10,6 @@ use crate::{
     AppName, MountSource, Revision, ServiceName, StandbyRules, VolumeSpec, clean_path, is_within,
 };
 
-/// Command of revisions that only apply [`Protection`] to an app.
-pub const PROTECT_COMMAND: &str = "volume protect";
-
 /// Prefix for the keys of volumes that replace anonymous ones.
 pub const ANONYMOUS_PREFIX: &str = "anonymous:";
 

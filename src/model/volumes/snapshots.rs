@@ -7,10 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{HostId, RevisionId, ServiceName, WallSeconds};
 
-/// End of the command of a revision that undoes an update with a snapshot.
-pub const AUTOMATIC_SUFFIX: &str = " (automatic)";
-/// Command of the revisions of a rehearsal.
-pub const REHEARSAL_COMMAND: &str = "up --rehearse";
 /// End of the name of the app that rehearses the update of another one.
 pub const REHEARSAL_SUFFIX: &str = "-rehearsal";
 

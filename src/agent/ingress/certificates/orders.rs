@@ -7,7 +7,6 @@ use super::challenges::ClusterSolver;
 use super::lego::Lego;
 use super::stored;
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_certificates::acme::obtain;
 use muster_certificates::client::AcmeHttpClient;
@@ -28,7 +27,6 @@ const RENEWAL_INFO_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
 /// Works on the certificate of one host name.
 pub(super) struct OrderWorker {
-    pub(super) agent: Agent,
     pub(super) cluster: Arc<Cluster>,
     pub(super) account: AcmeAccount,
     /// What the cluster stores about the name.
@@ -88,7 +86,7 @@ impl OrderWorker {
     }
 
     async fn obtain(&self, order: &Order, http: &AcmeHttpClient) -> Result<Certificate, String> {
-        let Self { agent, cluster, account: settings, entry } = self;
+        let Self { cluster, account: settings, entry } = self;
         let ordered = |proof| Some(Ordered { directory: settings.directory.clone(), proof });
         if let Some(provider) = &settings.dns_provider {
             let pair = Lego { cluster, provider }.obtain(settings, &order.host).await?;

@@ -41,7 +41,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     });
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
-    let mut rounds = Reconciler::new(agent, cluster);
+    let mut rounds = Reconciler::new(cluster);
     let mut last_problem = None;
     loop {
         let problem = rounds.reconcile().await.err().map(|error| error.to_string());
@@ -71,7 +71,6 @@ struct Input {
 }
 
 struct Reconciler {
-    agent: Agent,
     cluster: Arc<Cluster>,
     /// Number of changes of the core's state and membership that were seen.
     last_versions: Option<(u64, u64)>,
@@ -92,9 +91,8 @@ struct Reconciler {
 }
 
 impl Reconciler {
-    fn new(agent: Agent, cluster: Arc<Cluster>) -> Self {
+    fn new(cluster: Arc<Cluster>) -> Self {
         Self {
-            agent,
             cluster,
             last_versions: None,
             encoded: EncodedObjects::new(),
@@ -177,7 +175,6 @@ impl Reconciler {
                 continue;
             }
             let orders = OrderWorker {
-                agent: self.agent.clone(),
                 cluster: Arc::clone(&self.cluster),
                 account: account.clone(),
                 entry: entries.get(&host).cloned().unwrap_or_default(),

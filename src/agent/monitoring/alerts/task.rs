@@ -58,14 +58,14 @@ fn alert(kind: AlertKind, (subject, text): &Finding) -> Alert {
 }
 
 /// Runs until the agent stops, or this host is removed from the cluster.
-pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+pub(crate) async fn run(_: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut sending = AlertSender::default();
     loop {
         cluster.core.pause_or_poll(POLL_INTERVAL, sending.is_active).await;
         // To a host that was removed, all others seem to be down.
         let is_removed = *cluster.removed.borrow();
-        if is_removed || sending.tick(&agent, &cluster).await.is_err() {
+        if is_removed || sending.tick(&cluster).await.is_err() {
             return;
         }
     }
@@ -90,7 +90,7 @@ struct AlertSender {
 
 impl AlertSender {
     /// Returns an error when the agent is stopping.
-    async fn tick(&mut self, agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
+    async fn tick(&mut self, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now();
         let mut interruptions = std::mem::take(&mut self.interruptions);
         let query = move |core: &Core| {
@@ -125,7 +125,7 @@ impl AlertSender {
             channels.get(name).is_some_and(|channel| !channel.is_heartbeat())
         });
         found.extend(self.failover.alerts(cluster, &open).await);
-        self.usage.refresh(agent, cluster, &channels, &open).await?;
+        self.usage.refresh(cluster, &channels, &open).await?;
         let breaches = self.usage.breaches.alerts();
         found.extend(breaches.map(|it| problems::alert(it.kind, &it.subject, &it.message)));
         self.tracker.observe(now, found, &open);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::ApiError;
@@ -31,7 +30,6 @@ impl UsageWatch {
     /// Returns an error when the agent is stopping.
     pub(super) async fn refresh(
         &mut self,
-        agent: &Agent,
         cluster: &Cluster,
         channels: &BTreeMap<String, Channel>,
         open: &OpenAlerts,

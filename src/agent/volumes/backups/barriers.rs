@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
-use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError};
 use muster_api::ApiError;
@@ -35,7 +34,6 @@ const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// Replicas with volumes of their own must all take part. The hosts of an app only try to, since a backup from another
 /// moment is better than none.
 pub(super) struct Barrier<'m> {
-    agent: &'m Agent,
     cluster: &'m Cluster,
     /// What the hosts report steps for. Without hosts, it is a service, and they are those of its replicas.
     subjects: Vec<Subject>,
@@ -48,7 +46,7 @@ type Subject = (AppName, ServiceName, Option<BTreeSet<HostId>>);
 impl<'m> Barrier<'m> {
     /// `spread` has the apps that are captured on several hosts in the backup `run`.
     pub(super) fn new(
-        (agent, cluster): (&'m Agent, &'m Cluster),
+        cluster: &'m Cluster,
         group: &Group,
         run: Option<WallSeconds>,
         spread: &BTreeMap<AppName, BTreeSet<HostId>>,
@@ -59,7 +57,6 @@ impl<'m> Barrier<'m> {
             Some((app.clone(), Barriers::whole_app(run?), Some(spread.get(app)?.clone())))
         });
         Self {
-            agent,
             cluster,
             subjects: services.into_iter().chain(apps).collect(),
             is_missed: false.into(),

@@ -60,8 +60,7 @@ impl Agent {
                 captured_apps(group).into_iter().find(|app| spread.contains_key(*app)).cloned();
             (group.members.is_empty(), first.is_none(), first)
         });
-        let barriers =
-            found.groups.iter().map(|group| Barrier::new((self, cluster), group, *run, &spread));
+        let barriers = found.groups.iter().map(|group| Barrier::new(cluster, group, *run, &spread));
         let barriers: Vec<Barrier<'_>> = barriers.collect();
         for group in &mut found.groups {
             drop_uncreated(&self.storage, group).await;
