@@ -1,6 +1,7 @@
 //! Splits a Dockerfile into its instructions. Does not interpret them.
 
-/// The instructions of a Dockerfile: each keyword in upper case, and its arguments. Skips the content of here-documents.
+/// The instructions of a Dockerfile: each keyword in upper case, and its arguments. Skips the content of
+/// here-documents.
 pub fn dockerfile_instructions(text: &str) -> Vec<(String, String)> {
     let (mut instructions, mut pending) = (Vec::new(), String::new());
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);

@@ -24,6 +24,7 @@ impl From<String> for Failure {
     }
 }
 
-/// Part of the reason when a host refuses to receive a volume because it has one of that name. All versions send this text.
+/// Part of the reason when a host refuses to receive a volume because it has one of that name. All versions send this
+/// text.
 #[doc(hidden)]
 pub const VOLUME_EXISTS: &str = "already has a volume";

@@ -276,7 +276,7 @@ fn check_app(revision: &Revision) -> Result<(), Limit> {
     Ok(())
 }
 
-/// Like [`peak_replicas`], but the members of a pod have as many replicas as its main service.
+/// Like [`peak_replicas`], but the services of a pod have as many replicas as its main service.
 fn n_replicas(revision: &Revision, deployment: &Deployment, n_hosts: usize) -> u64 {
     let main = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
     peak_replicas(deployment, n_hosts).max(main.map_or(1, |it| peak_replicas(it, n_hosts)))

@@ -1,4 +1,4 @@
-//! Fetches data that has failed over and prefers this host, with an ordinary move. [`muster_logic::volumes::failback`] decides.
+//! Fetches data that has failed over and prefers this host, with an ordinary move. [`failback`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -210,8 +210,8 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Returns the main services of the pods that a service in `left` from another pod depends on, directly or not. Returns none
-/// if all of them wait for one another in a cycle.
+/// Returns the main services of the pods that a service in `left` from another pod depends on, directly or not. Returns
+/// none if all of them wait for one another in a cycle.
 fn needed_pods<'r>(
     revision: &'r SealedRevision,
     left: &BTreeSet<&ServiceName>,

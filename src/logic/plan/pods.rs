@@ -1,5 +1,6 @@
-//! Companions share the network of a main service service: they have the same host and generation, and are replaced together.
-//! The planner only places main services, based on the requirements of the whole pod; this module adds their companions.
+//! Companions share the network of a main service: they have the same host and generation, and are replaced together.
+//! The planner only places main services, based on the requirements of the whole pod; this module adds their
+//! companions.
 
 use std::borrow::Cow;
 

@@ -10,7 +10,8 @@ use crate::{Deployment, Revision, ServiceName, sha256_hex};
 /// Services that share the network of another one, by that main service.
 pub(crate) type Companions = BTreeMap<ServiceName, Vec<ServiceName>>;
 
-/// Returns the companions of each main service. Ignores services whose main service does not exist or is a companion itself.
+/// Returns the companions of each main service. Ignores services whose main service does not exist or is a companion
+/// itself.
 pub(crate) fn companions(revision: &Revision) -> Companions {
     let mut all = Companions::new();
     for (service, deployment) in &revision.deployments {

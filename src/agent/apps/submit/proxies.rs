@@ -1,5 +1,6 @@
 //! Detects reverse proxies that have only just started or stopped. The first plan of an app with labels, and that of a
-//! run of `ingress serve`, decide whether the ingress serves them, so they cannot rely on the periodic reports of the hosts.
+//! run of `ingress serve`, decide whether the ingress serves them, so they cannot rely on the periodic reports of the
+//! hosts.
 
 use std::time::Duration;
 
