@@ -192,7 +192,7 @@ pub fn on_hold(revision: &Revision) -> Revision {
     let mut held = revision.clone();
     for deployment in held.deployments.values_mut() {
         deployment.held = Some(Hold { state: Held::Stopped, timeout: None });
-        // A service is only placed once those that it depends on are ready.
+        // A service is only placed once the services that it depends on are ready.
         deployment.depends_on.clear();
     }
     for job in held.jobs.values_mut() {

@@ -1,4 +1,4 @@
-//! Finds the backups of one cluster in a repository, which may have those of several.
+//! Finds the backups of one cluster in a repository, which may have backups of several clusters.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use muster_model::{AppName, SETTINGS_SNAPSHOT, Snapshot, WallSeconds, definition
 /// Minimum number of digits that identify a snapshot.
 const ID_DIGITS_MIN: usize = 4;
 
-/// The backups of a cluster and of those that it was restored from, until some time.
+/// The backups of a cluster and of the clusters that it was restored from, until some time.
 #[derive(Debug, Clone)]
 pub struct Catalog {
     /// Id of the cluster.

@@ -1,5 +1,5 @@
-//! Turns a saved app into a copy that runs beside the original. It must not write to the original's data, nor receive
-//! anything that is meant for it.
+//! Turns a saved app into a copy that runs beside the original. The copy must not write to the original's data, nor
+//! receive anything that is meant for the original.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ pub fn rename(
         } else {
             notes.insert(format!("volume `{}` is that of the original, and read-only", spec.name));
             shared.insert(key.clone());
-            // It must outlive `down -v` of the copy.
+            // The volume must outlive `down -v` of the copy.
             *spec = if spec.driver_opts.is_empty() {
                 VolumeSpec { standby: None, ..spec.clone() }
             } else {

@@ -23,13 +23,13 @@ use muster_updates::lineage::{failure, history};
 pub struct Definition {
     /// What ran, with the values of its secrets.
     pub revision: SealedRevision,
-    /// The files that it was deployed from.
+    /// The files that the app was deployed from.
     pub source: Option<AppSource>,
     /// The data that the backup should have.
     pub parts: Vec<Part>,
     /// Describes the data that users chose to leave out, or that is only read.
     pub excluded: BTreeSet<String>,
-    /// The paths that it writes to and that nobody has decided about.
+    /// The paths that the app writes to and that nobody has decided about.
     pub uncovered: BTreeSet<String>,
     /// The configs, secrets and other stored objects that it uses.
     pub objects: Vec<SavedObject>,
@@ -45,13 +45,13 @@ impl fmt::Debug for Definition {
 /// A volume or managed folder of an app.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// Its key in the Compose file or in its labels, or its path.
+    /// The volume's key in the Compose file or in its labels, or the folder's path.
     pub key: String,
-    /// Its name in Docker, or its path.
+    /// The volume's name in Docker, or the folder's path.
     pub name: String,
-    /// The name of its host, if each host has its own volume with this name.
+    /// The name of the host, if each host has its own volume with this name.
     pub host: Option<String>,
-    /// Whether it existed. Otherwise, it is only restored if it has a backup.
+    /// Whether the data existed. Data that did not is only restored if it has a backup.
     pub is_expected: bool,
     /// The mount point of the disk that had a folder, if it is known.
     #[serde(default)]

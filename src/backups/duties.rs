@@ -65,7 +65,7 @@ pub fn definitions(
         (Source { name, apps, ..Source::default() }, json)
     });
     let mut all: Vec<_> = all.collect();
-    // A cluster without apps may be about to restore those of another one.
+    // A cluster without apps may be about to restore another cluster's apps.
     if !all.is_empty() {
         let pending = Recovery::read(view.state).into_iter().flat_map(|recovery| recovery.pending);
         let pending = pending.filter(|app| view.state.winner(app).is_none());
@@ -118,7 +118,7 @@ pub fn due_tests(
     let due = report.volumes.iter().chain(&report.definitions).filter(|(name, backup)| {
         backup.last.is_some_and(|saved| match report.tests.get(*name) {
             Some(RestoreTest { failure: Some((at, _)), .. }) => after_backup || age(*at) >= DAY,
-            // An hour less, so that it does not slip by a night each time.
+            // An hour less, so that the test does not slip by a night each time.
             Some(RestoreTest { passed: Some(at), .. }) => age(*at) + 3600 >= interval,
             Some(_) | None => after_backup || age(saved) >= DAY,
         })

@@ -20,9 +20,9 @@ const BYTES_MIN: u64 = 1_000_000;
 /// What has happened to data between two backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// It was created again, empty.
+    /// The volume was created again, empty.
     StartedOver,
-    /// Most of it is gone, and has not come back.
+    /// Most of the data is gone, and has not come back.
     Shrunk,
 }
 

@@ -27,17 +27,17 @@ pub struct AppRecovery {
     pub report: RestoredApp,
     /// What runs in the end.
     pub revision: Revision,
-    /// The files that it was deployed from.
+    /// The files that the app was deployed from.
     pub source: Option<AppSource>,
-    /// The stored objects that it needs.
+    /// The stored objects that the app needs.
     pub objects: Vec<SavedObject>,
     /// The folders that muster has to manage.
     pub folders: BTreeSet<String>,
-    /// Its data, under the keys of `revision`.
+    /// The app's data, under the keys of `revision`.
     pub parts: Vec<(Part, Snapshot)>,
     /// The images that no host has, and the snapshot with them.
     pub images: Option<(BTreeSet<String>, Snapshot)>,
-    /// Whether the user has accepted its problems.
+    /// Whether the user has accepted the app's problems.
     pub is_forced: bool,
 }
 
@@ -70,8 +70,8 @@ pub fn skipped(app: &AppName, problem: Option<Refusal>) -> RestoredApp {
     }
 }
 
-/// Returns the report of an app that runs already. That is a problem if it lacks the data of its backups, unless
-/// `is_accepted`: this cluster made them, an earlier run restored the app, or the user insists.
+/// Returns the report of an app that is already running. Reports a problem if the app lacks the data of its backups,
+/// unless `is_accepted`: this cluster made the backups, an earlier run restored the app, or the user insists.
 pub fn present(
     view: &ClusterView<'_>,
     catalog: &Catalog,
@@ -94,11 +94,11 @@ pub fn present(
 }
 
 impl AppRecovery {
-    /// Plans an app. `settings` are restored before it.
+    /// Plans an app. `settings` are restored before the app.
     ///
     /// # Errors
     ///
-    /// If no option lets it come back.
+    /// If no option allows the app to be restored.
     pub fn plan(
         view: &ClusterView<'_>,
         (catalog, settings): (&Catalog, &[SavedObject]),
@@ -148,7 +148,7 @@ impl AppRecovery {
         Ok(recovery)
     }
 
-    /// With `--force`, they become notes.
+    /// Adds problems to the report. With `--force`, they become notes.
     fn add_problems(&mut self, problems: impl IntoIterator<Item = Refusal>) {
         match self.is_forced {
             true => self.report.notes.extend(problems.into_iter().map(|it| it.message)),
@@ -171,7 +171,7 @@ impl AppRecovery {
             .collect()
     }
 
-    /// Chooses the host for its folders, and finds the data that would be replaced.
+    /// Chooses the host for the app's folders, and finds the data that would be replaced.
     pub fn locate(&mut self, view: &ClusterView<'_>, found: &BTreeMap<HostId, DataCopies>) {
         let host = adapt::folder_host(view, (&self.revision, &self.parts), found);
         let (name, disks) =

@@ -1,5 +1,5 @@
-//! Decides which snapshots are removed. It counts as `restic forget` does, but starts to count again after each loss, so
-//! that backups of what is left never push out those of the data.
+//! Decides which snapshots are removed. Counts as `restic forget` does, but starts over after each loss, so that
+//! backups from after a loss never push out the backups from before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,10 +18,10 @@ use muster_updates::store::policy_name;
 /// A config, a secret or a setting that the cluster stores.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SavedObject {
-    /// Its kind and name.
+    /// The object's kind and name.
     pub name: StoredName,
     info: StoredInfo,
-    /// In base64.
+    /// The content in base64.
     content: String,
 }
 
@@ -46,7 +46,7 @@ impl SavedObject {
         state.stored().filter(|(name, _)| is_wanted(name)).map(one).collect()
     }
 
-    /// Returns the change that restores it, unless the cluster has an object of that name.
+    /// Returns the change that restores the object, unless the cluster has an object of that name.
     pub fn change(&self, state: &State) -> Option<StoredChange> {
         let file = Some((self.info.clone(), self.content.clone()));
         state
@@ -55,17 +55,17 @@ impl SavedObject {
             .then(|| StoredChange { name: self.name.clone(), file })
     }
 
-    /// Returns true if the cluster has other content under its name.
+    /// Returns true if the cluster has other content under the object's name.
     pub fn conflicts(&self, state: &State) -> bool {
         state.stored_text(&self.name).is_some_and(|own| own != self.content)
     }
 
-    /// Returns true if it makes the cluster deploy from Git, which has to wait until the data is back.
+    /// Returns true if the object makes the cluster deploy from Git, which has to wait until the data is back.
     pub fn deploys(&self) -> bool {
         self.name.kind == StoredKind::Git
     }
 
-    /// Describes it for users.
+    /// Describes the object for users.
     pub fn describe(&self) -> String {
         let name = &self.name;
         match Middleware::name_of(name) {
@@ -88,7 +88,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Returns that of some settings.
+    /// Returns the policy in these settings.
     pub fn of(settings: &BackupSettings) -> Self {
         Self {
             schedule: settings.schedule.clone(),
@@ -113,7 +113,7 @@ impl Policy {
 pub struct ClusterSettings {
     /// The apps that ran, or waited for a restore.
     pub apps: BTreeSet<AppName>,
-    /// That of its backups. The repository's credentials are not saved.
+    /// The backup policy. The repository's credentials are not saved.
     pub policy: Policy,
     /// What is restored.
     pub objects: Vec<SavedObject>,
@@ -122,7 +122,7 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Returns the current ones.
+    /// Returns the current settings.
     ///
     /// # Errors
     ///
@@ -183,12 +183,12 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Returns the name under which it is stored.
+    /// Returns the name under which the recovery is stored.
     pub fn stored_name() -> StoredName {
         StoredName::new(StoredKind::Backup, "recovery")
     }
 
-    /// Returns that of a cluster, if it was restored from another one.
+    /// Returns the recovery state, if the cluster was restored from another cluster.
     pub fn read(state: &State) -> Option<Self> {
         state.stored_json(&Self::stored_name())
     }

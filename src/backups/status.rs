@@ -63,7 +63,7 @@ pub fn forget_deleted(view: &ClusterView<'_>, report: &mut HostBackups) -> bool 
     !names.is_empty()
 }
 
-/// Another host may have saved it before.
+/// Returns the last attempt to save `name` on any host, since another host may have saved it before.
 fn last_attempt<'v>(
     view: &ClusterView<'v>,
     name: &str,

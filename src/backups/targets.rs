@@ -13,11 +13,11 @@ use muster_model::{
 /// A snapshot and where it goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// Key of the volume in the Compose file or in its labels, or its path.
+    /// Key of the volume in the Compose file or in its labels, or the folder's path.
     pub key: String,
-    /// Its name in Docker, or its path.
+    /// The volume's name in Docker, or the folder's path.
     pub name: String,
-    /// Its host.
+    /// The host that receives the data.
     pub host: HostId,
     /// The snapshot.
     pub snapshot: Snapshot,
@@ -67,7 +67,7 @@ pub fn targets(
         let is_same = |part: &Part, (name, host): &(String, HostId)| {
             *name == part.name && part.host.as_ref().is_none_or(|was| *was == view.host_name(host))
         };
-        // Those that keep their name choose first.
+        // Parts that keep their name choose first.
         parts.sort_by_key(|(part, _)| !free.iter().any(|place| is_same(part, place)));
         for (part, snapshot) in parts {
             if free.is_empty()

@@ -28,7 +28,7 @@ impl<H: Host> View<'_, H> {
     ///
     /// # Errors
     ///
-    /// If it may not.
+    /// If the container may not start.
     pub fn may_write(&self, id: DataId) -> Result<(), Blocked> {
         let holding = self.ledger.holding(id).ok_or(Blocked::NotOwner)?;
         if !matches!(holding.role, Role::Owner | Role::Resigning) {

@@ -41,7 +41,8 @@ impl<H: Host> Epoch<H> {
         Self { step: self.step + 1, ..self.clone() }
     }
 
-    /// Returns true if no takeover lies between two epochs, so that the later one has all writes of the earlier one.
+    /// Returns true if no takeover lies between two epochs, so that the later epoch has all writes of the earlier
+    /// epoch.
     pub fn is_same_term(&self, other: &Self) -> bool {
         self.term == other.term && self.claimant == other.claimant
     }

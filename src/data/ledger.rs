@@ -13,13 +13,13 @@ use crate::operation::{Operation, Outcome, Stage};
 pub struct Ledger<H> {
     /// The sets that it has files of. They share no item.
     pub holdings: Vec<Holding<H>>,
-    /// Its votes on the data that it holds or has held, and on all data with automatic failover.
+    /// This host's votes on the data that it holds or has held, and on all data with automatic failover.
     pub votes: Votes<H>,
     /// Open and recent operations, oldest first.
     pub operations: Vec<Operation<H>>,
     /// Moves to this host for which it could not store the files, by source and serial number.
     pub declined: BTreeSet<(H, u64)>,
-    /// The highest term that it has claimed. It never claims one twice.
+    /// The highest term that this host has claimed. No term is claimed twice.
     pub term: u64,
 }
 
@@ -60,13 +60,13 @@ pub enum Role {
 pub struct Standby {
     /// Orders the copies of one epoch.
     pub sequence: u64,
-    /// Why it was last updated.
+    /// Why the copy was last updated.
     pub purpose: Purpose,
-    /// Whether it is on its disk and not overdue.
+    /// Whether the copy is on disk and not overdue.
     pub is_eligible: bool,
 }
 
-/// Why a copy is updated. A move uses the standby copy of its target, so an interrupted one leaves a good copy.
+/// Why a copy is updated. A move uses the standby copy of its target, so an interrupted move leaves a good copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
@@ -84,9 +84,9 @@ pub type Votes<H> = BTreeMap<DataId, Vote<H>>;
 /// Whom a host backs.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Vote<H> {
-    /// The location for which its heartbeats are a lease, unless there is a claim.
+    /// The location for which the voter's heartbeats are a lease, unless there is a claim.
     pub location: Location<H>,
-    /// The takeover that it has voted for. Binding until the claimant wins or withdraws.
+    /// The takeover that the voter has voted for. Binding until the claimant wins or withdraws.
     pub claim: Option<Epoch<H>>,
 }
 
@@ -107,9 +107,9 @@ pub struct Location<H> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// It may write.
+    /// The owner may write.
     Active,
-    /// It has stopped the containers and released its lease.
+    /// The owner has stopped the containers and released its lease.
     Resigned,
     /// A user has deleted the data.
     Deleted,

@@ -14,7 +14,7 @@ pub struct RequestId(#[serde(with = "hex")] pub u128);
 /// An operation that a user asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Request<H> {
-    /// Its id.
+    /// The request's id.
     pub id: RequestId,
     /// All items of the sets that it concerns, with the epochs that the user saw.
     pub epochs: Epochs<H>,
@@ -62,9 +62,9 @@ pub struct Operation<H> {
     pub serial: u64,
     /// The items that had automatic failover before.
     pub was_auto: BTreeSet<DataId>,
-    /// The epochs that it began. Empty until it commits, after which it cannot be cancelled.
+    /// The epochs that the operation began. Empty until the commit, after which the operation cannot be cancelled.
     pub committed: Epochs<H>,
-    /// Its progress.
+    /// The operation's progress.
     pub stage: Stage,
 }
 
@@ -94,9 +94,9 @@ pub enum Stage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It succeeded, and no automatic takeover can undo it.
+    /// The operation succeeded, and no automatic takeover can undo it.
     Done,
-    /// A user cancelled it before the commit.
+    /// A user cancelled the operation before the commit.
     Cancelled,
     /// An effect failed before the commit, here or on the target of a move.
     Failed,
@@ -114,7 +114,7 @@ impl<H> Operation<H> {
         if let Stage::Ended(outcome) = self.stage { Some(outcome) } else { None }
     }
 
-    /// Returns true if it can still be abandoned without a trace.
+    /// Returns true if the operation can still be abandoned without a trace.
     pub fn is_cancellable(&self) -> bool {
         self.outcome().is_none() && self.committed.is_empty()
     }

@@ -19,18 +19,18 @@ pub enum Input<H> {
     Adopt(BTreeSet<DataId>),
     /// A user has asked for an operation.
     Submit(Request<H>),
-    /// A user has asked to abandon one.
+    /// A user has asked to abandon an operation.
     Cancel(RequestId),
     /// An effect other than a fetch has succeeded.
     Done(Effect<H>),
     /// A fetch has succeeded, with the sequence number that the source gave it.
     Fetched(Effect<H>, u64),
-    /// An effect has failed. It stays pending unless its operation can be abandoned.
+    /// An effect has failed. The effect stays pending unless its operation can be abandoned.
     Failed(Effect<H>),
 }
 
 /// Returns this host's next ledger, and all effects that are pending in it. The caller stores the ledger, stops effects
-/// that are no longer listed, and then starts the new ones.
+/// that are no longer listed, and then starts the new effects.
 ///
 /// # Errors
 ///

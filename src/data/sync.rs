@@ -1,14 +1,14 @@
 //! Synchronous replication: when the commits of a database wait for a standby host, and when they may stop waiting.
 //!
 //! A session lasts for one run of the server and one connection to the standby. Only the database's host writes it. A
-//! takeover promises that no commit is lost if it knows of no end of the session. So that promise holds, commits are
+//! takeover promises that no commit is lost if it knows of no end of the session. To keep that promise, commits are
 //! released only after enough hosts have recorded the end for every takeover to hear of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// How far a session has come. It only moves forward.
+/// How far a session has come. The stage only moves forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncStage {
@@ -29,7 +29,7 @@ pub struct SyncSession<H, D> {
     pub id: u64,
     /// The host that receives the log.
     pub standby: H,
-    /// How far it has come.
+    /// How far the session has come.
     pub stage: SyncStage,
     /// The database.
     pub database: D,
@@ -39,11 +39,11 @@ pub struct SyncSession<H, D> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "H: Ord + Deserialize<'de>, D: Deserialize<'de>"))]
 pub struct SyncLedger<H, D> {
-    /// Grows whenever one of its sessions begins or ends.
+    /// Grows whenever one of this host's sessions begins or ends.
     pub sequence: u64,
-    /// The sessions of its databases, by name.
+    /// The sessions of this host's databases, by name.
     pub sessions: BTreeMap<String, SyncSession<H, D>>,
-    /// The highest sequence that it has seen of each other host.
+    /// The highest sequence that the host has seen of each other host.
     pub recorded: BTreeMap<H, u64>,
 }
 
@@ -67,20 +67,20 @@ pub struct SyncWitness<H> {
     pub peer: H,
     /// The sequence in the last lease that this host wrote before it found no claim of the peer.
     pub written: u64,
-    /// The sequence in the last lease that it read from the peer.
+    /// The sequence in the last lease that the host read from the peer.
     pub read: u64,
 }
 
 /// What has happened to the database with a name. Inputs for another session than the current one are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SyncInput<H, D> {
-    /// It should be replicated to a host.
+    /// The database should be replicated to a host.
     Begin(String, H, D),
-    /// Its commits now wait for the standby.
+    /// The database's commits now wait for the standby.
     Waiting(String, u64),
-    /// Its session has to end.
+    /// The database's session has to end.
     End(String, u64),
-    /// Its commits no longer wait.
+    /// The database's commits no longer wait.
     Released(String, u64),
 }
 
@@ -144,7 +144,7 @@ impl<H: Clone + Ord, D: Clone> SyncLedger<H, D> {
         self.sessions.get(name).filter(|session| session.id == id).map(|session| session.stage)
     }
 
-    /// Returns true if a database may confirm commits without a standby. A server that starts does so.
+    /// Returns true if a database may confirm commits without a standby. A server that has just started always does.
     pub fn may_commit_alone(&self, name: &str) -> bool {
         self.sessions.get(name).is_none_or(|session| session.stage == SyncStage::Ended)
     }

@@ -1,4 +1,4 @@
-//! What a host knows when it decides, and where data is according to that.
+//! What a host knows when it decides, and where data is according to that knowledge.
 
 use std::collections::BTreeSet;
 
@@ -10,24 +10,24 @@ use crate::ledger::{Ledger, Location, Status, Votes};
 pub struct View<'a, H> {
     /// This host.
     pub me: &'a H,
-    /// Its ledger.
+    /// This host's ledger.
     pub ledger: &'a Ledger<H>,
     /// All other members of the cluster.
     pub peers: &'a [Peer<'a, H>],
     /// The last round on the witness of a two-host cluster, for as long as its lease lasts.
     pub witness: Option<&'a WitnessRound<H>>,
-    /// The state of its disks.
+    /// The state of this host's disks.
     pub disks: &'a Disks,
 }
 
 /// Another member of the cluster.
 #[derive(Debug)]
 pub struct Peer<'a, H> {
-    /// Its id.
+    /// The peer's id.
     pub host: H,
-    /// The newest version of its ledger that has arrived, by any route.
+    /// The newest version of the peer's ledger that has arrived, by any route.
     pub ledger: &'a Ledger<H>,
-    /// The contact with it.
+    /// The contact with the peer.
     pub contact: Contact,
 }
 
@@ -36,7 +36,7 @@ pub struct Peer<'a, H> {
 pub enum Contact {
     /// The peer has sent its ledger itself, and has answered heartbeats ever since. Its votes are leases.
     Confirmed,
-    /// Neither of the others, such as after a restart.
+    /// Neither `Confirmed` nor `Silent`, such as after a restart.
     Unconfirmed,
     /// This host has not answered the peer for so long that the peer has stopped whatever relied on its vote.
     Silent,
@@ -47,7 +47,7 @@ pub enum Contact {
 pub struct WitnessRound<H> {
     /// What this host wrote.
     pub written: Votes<H>,
-    /// What it then read.
+    /// What the host read after writing.
     pub read: Votes<H>,
     /// Whether the peer had not written for so long that its lease had ended.
     pub is_peer_expired: bool,
@@ -94,7 +94,7 @@ impl<'a, H: Host> View<'a, H> {
         self.peers.iter().filter(|peer| peer.contact != Contact::Silent)
     }
 
-    /// Returns true if a host is cut off from this one, or is no longer a member.
+    /// Returns true if a host is cut off from this host, or is no longer a member.
     pub(crate) fn is_silent(&self, host: &H) -> bool {
         host != self.me && self.peer(host).is_none_or(|peer| peer.contact == Contact::Silent)
     }

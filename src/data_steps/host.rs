@@ -17,7 +17,7 @@ pub enum Place<'a> {
     Part {
         /// The name of the copy.
         copy: &'a str,
-        /// The volume or folder that they are a copy of.
+        /// The volume or folder that the files are a copy of.
         volume: &'a str,
     },
 }
@@ -36,7 +36,7 @@ pub enum Content {
 /// A standby copy as it is on the disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredCopy {
-    /// Its state after the last update.
+    /// The copy's state after the last update.
     pub state: StandbyCopy,
     /// The parts that have not changed since.
     pub present: BTreeSet<String>,
@@ -164,8 +164,8 @@ pub trait Host: Sync {
         name: &str,
     ) -> impl Future<Output = Result<Option<StoredCopy>, Failure>> + Send;
 
-    /// Adds the logs that continue a standby copy to those of its parts that are present. Returns for each database
-    /// why commits may be missing.
+    /// Adds the logs that continue a standby copy to the copy's parts that are present. Returns for each database why
+    /// commits may be missing.
     fn install_logs(
         &self,
         name: &str,

@@ -1,12 +1,12 @@
-//! The temporary volume that receives data. Its content is renamed into the actual volume once it is complete, so that
-//! one never has part of the data.
+//! The temporary volume that receives data. Its content is renamed into the actual volume once it is complete, so the
+//! actual volume never has part of the data.
 
 use crate::host::{Content, Host, Place};
 use muster_docker::CreateVolume;
 use muster_logic::volumes::moves::incoming;
 use muster_model::{Failure, VOLUME_EXISTS, VolumeSpec, is_path_name};
 
-/// Returns true if a volume has a temporary one. A volume of the user with that name has other labels.
+/// Returns true if a volume has a temporary volume. A volume of the user with that name has other labels.
 pub async fn exists(host: &impl Host, volume: &CreateVolume) -> Result<bool, Failure> {
     let (name, all) = (incoming(&volume.spec.name), host.volumes().await?);
     // A shared folder is labelled with whichever app ordered the move.
@@ -65,7 +65,8 @@ pub async fn remove(host: &impl Host, volume: &CreateVolume) -> Result<(), Failu
     Ok(())
 }
 
-/// Renames the complete content into the actual volume, unless an earlier attempt has, and removes the temporary one.
+/// Renames the complete content into the actual volume, unless an earlier attempt has, and removes the temporary
+/// volume.
 pub async fn install(host: &impl Host, volume: &CreateVolume) -> Result<(), Failure> {
     let name = &volume.spec.name;
     if has_content(host, volume).await? {

@@ -7,7 +7,7 @@ use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::{handover, moves};
 use muster_model::{Failure, is_path_name};
 
-/// Removes a partial copy in [`handover::cancelled`], which tells its source that it still has the current one.
+/// Removes a partial copy in [`handover::cancelled`], which tells the source that it still has the current copy.
 pub async fn cancel_move(host: &impl Host, name: &str) -> Result<(), Failure> {
     let _lock = host.lock(name, Duration::ZERO).await?;
     let (volume, copy) = (name.to_owned(), moves::incoming(name));

@@ -10,7 +10,7 @@ use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::moves::{self, Step, Task};
 use muster_model::{Container, Failure, SetMove, is_path_name};
 
-/// Attempts at a step before the move is cancelled. Its services may be down meanwhile.
+/// Attempts at a step before the move is cancelled. The volume's services may be down meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
 /// Pause after a failed attempt.
@@ -134,7 +134,8 @@ async fn first_user(
     Ok(None)
 }
 
-/// Returns true for a container that the core stops for a move. It lets jobs and one-shot services run to their end.
+/// Returns true for a container that the core stops for a move. The core lets jobs and one-shot services run to their
+/// end.
 fn is_service(core: &Core, container: &str) -> bool {
     let mut own = core.machine().seen().containers.iter().filter(|one| one.name == container);
     own.any(|Container { replica, .. }| {
@@ -158,7 +159,7 @@ async fn discard(host: &impl Host, set: &SetMove, volume: &CreateVolume) -> Resu
         }
         return incoming::remove(host, volume).await;
     }
-    // A failed install leaves an empty volume. One with files in it is not ours to delete.
+    // A failed install leaves an empty volume. A volume with files in it is not ours to delete.
     if host.exists(name).await? && host.content(Place::Volume(name)).await? != Content::Files {
         if is_path_name(name) { host.release(name).await } else { host.remove(name).await }?;
     }

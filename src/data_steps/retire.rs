@@ -21,7 +21,7 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
-        // The copy is worth keeping even without them.
+        // The copy is worth keeping even without the logs.
         if let Err(failure) = host.install_logs(name, &stored).await {
             tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
         }
@@ -56,7 +56,7 @@ pub async fn former_volume(
 /// Sets aside a folder that has moved or failed over, and leaves the name of its host in its place.
 pub async fn former_folder(host: &impl Host, path: &str) -> Result<(), Failure> {
     let Ok(_lock) = host.lock(path, Duration::ZERO).await else { return Ok(()) };
-    // It may have come back before the lock was free.
+    // The folder may have come back before the lock was free.
     let name = path.to_owned();
     let moved = host.query(move |core| folders::work(&core.view()).moved.remove(&name)).await?;
     let Some((current_host, takeover)) = moved else { return Ok(()) };

@@ -12,7 +12,7 @@ use muster_logic::volumes::moves;
 use muster_logic::volumes::standby::SUFFIX;
 use muster_model::{AppName, Failure, HostStandbys, Replay, is_path_name};
 
-/// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
+/// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
 ///
 /// # Errors
 ///
@@ -67,7 +67,7 @@ async fn install(
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
         if !present.remove(name) {
-            // An earlier attempt has renamed it.
+            // An earlier attempt has renamed the part.
             if host.content(part).await? == Content::Files || !host.exists(name).await? {
                 return Err(lost());
             }
@@ -81,7 +81,8 @@ async fn install(
         }
         // Whatever is at the path of a folder stays, and fails the takeover.
         if !is_path_name(name) {
-            // It must not pass for the newer data that the failed host sets aside, with the time of the takeover.
+            // The stale data must not pass for the newer data that the failed host sets aside, with the time of the
+            // takeover.
             let reason = if report.handed_over.contains_key(name) {
                 Reason::Moved
             } else {

@@ -125,7 +125,7 @@ pub(crate) fn planned_data(
 }
 
 /// Returns the local data of a deployment as the `current` revision manages it. During an update and after a failed
-/// one, replicas have an earlier revision.
+/// update, replicas have an earlier revision.
 pub(crate) fn current_data(
     (revision, deployment): (&Revision, &Deployment),
     service: &ServiceName,
@@ -162,7 +162,7 @@ fn running_revisions<'a>(
         .filter(|revision| revision.intent == Intent::Run)
 }
 
-/// Returns the Docker names of the volumes that a revision mounts. Names that depend on the host are those of this one.
+/// Returns the Docker names of the volumes that a revision mounts. Host-dependent names are resolved for this host.
 pub fn mounted(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> {
     let local_host = view.hosts.get(view.me).map(|host| (view.me, host.facts));
     revision.volumes.keys().flat_map(|key| revision.volume_names(key, 0, local_host)).collect()

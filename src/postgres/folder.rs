@@ -66,7 +66,7 @@ impl Folder {
         File::open(descriptor_path(&found)).map(Some)
     }
 
-    /// Returns the names of its entries that are text.
+    /// Returns the names of the folder's entries, leaving out names that are not text.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
         let entries = fs::read_dir(self.path())?.collect::<io::Result<Vec<_>>>()?;
         Ok(entries.into_iter().filter_map(|entry| entry.file_name().into_string().ok()).collect())

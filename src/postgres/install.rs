@@ -101,7 +101,8 @@ impl Log {
         problem.map_or(Ok(()), |problem| Err(damage(problem)))
     }
 
-    /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with it.
+    /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with the
+    /// log.
     fn follow(&self, copied: Record) -> io::Result<(Record, Option<String>)> {
         let first = copied.start / self.layout.segment_size;
         let open = |segment| match self.streamed_segment(segment)?.filter(|_| segment >= first) {
@@ -173,7 +174,7 @@ impl Log {
 
     fn streamed_segment(&self, segment: u64) -> io::Result<Option<File>> {
         let name = self.layout.file_name(segment);
-        // It loses its suffix once it is complete, which may be between these.
+        // A segment loses its suffix once it is complete, which may happen between these two reads.
         match self.stream.read(&format!("{name}.partial"))? {
             Some(file) => Ok(Some(file)),
             None => self.stream.read(&name),

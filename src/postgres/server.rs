@@ -36,20 +36,20 @@ sql() { psql -XAtqw -v ON_ERROR_STOP=1 -h "$(line 5)" -p "$(line 4)" -U "$role" 
 pub struct Server {
     /// The superuser.
     pub role: String,
-    /// Its data directory.
+    /// The server's data directory.
     pub data: String,
-    /// Path of its socket.
+    /// Path of the server's socket.
     pub socket: String,
-    /// The session whose standby its commits wait for.
+    /// The session whose standby the server's commits wait for.
     pub session: Option<u64>,
     /// Whether that standby is connected.
     pub is_streaming: bool,
-    /// Why it could lose commits despite a standby.
+    /// Why the server could lose commits despite a standby.
     pub obstacle: Option<String>,
     kept_mb: u64,
 }
 
-/// Returns the script that prints the `uid:gid` as which the others have to run.
+/// Returns the script that prints the `uid:gid` as which the other scripts have to run.
 pub fn owner() -> String {
     format!(
         r#"test -n "${{PGDATA:-}}" || exit {NO_SERVER}; stat -L -c %u:%g "$PGDATA" || exit {NO_SERVER}"#
@@ -101,7 +101,8 @@ pub fn settle() -> String {
     format!("{PRELUDE}\nsql 'set statement_timeout = 0; checkpoint'")
 }
 
-/// Returns the script that undoes [`hold`] for one session. It needs no connection, as waiting clients may have all.
+/// Returns the script that undoes [`hold`] for one session. The script needs no connection, as waiting clients may use
+/// up all connections.
 pub fn release(session: u64) -> String {
     let name = standby_name(session);
     format!(

@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::Folder;
 use crate::wal::{parse_name, segment_name, segment_size};
 
-/// Free space that a stream leaves on a large disk. On a small one, it leaves a tenth.
+/// Free space that a stream leaves on a large disk. On a small disk, it leaves a tenth.
 const RESERVE_MAX: u64 = 2 << 30;
 
 /// What is in the folder.
@@ -24,7 +24,7 @@ pub struct Survey {
     pub is_full: bool,
 }
 
-/// Looks at a stream. One that is being written or pruned may seem to have a gap once.
+/// Looks at a stream. A stream that is being written or pruned may seem to have a gap once.
 pub fn survey(path: &Path) -> io::Result<Survey> {
     let folder = Folder::open(path)?;
     let names = folder.names()?;
@@ -57,10 +57,10 @@ pub fn prune(path: &Path, kept: &str) -> io::Result<()> {
     old.iter().try_for_each(|name| fs::remove_file(folder.path().join(name)))
 }
 
-/// Returns the command that receives a log into `folder`, through the socket that is in there.
+/// Returns the command that receives a log into `folder`, through the socket in that folder.
 pub fn command(folder: &str, role: &str, session: u64) -> Vec<String> {
     let name = crate::server::standby_name(session);
-    // The status messages show the other host that this one is alive, and that its disk responds.
+    // The status messages show the other host that this host is alive, and that its disk responds.
     let flags =
         ["pg_receivewal", "--synchronous", "--no-loop", "--no-password", "--status-interval=1"];
     let values = [

@@ -1,5 +1,5 @@
-//! Follows the records of a write-ahead log by the rules of PostgreSQL's `xlogreader.c`. It has no way to say that a log
-//! ends too early: recovery stops at the first record that is not valid, and succeeds.
+//! Follows the records of a write-ahead log by the rules of PostgreSQL's `xlogreader.c`. PostgreSQL has no way to say
+//! that a log ends too early: recovery stops at the first record that is not valid, and succeeds.
 
 use std::fs::File;
 use std::io;
@@ -28,7 +28,7 @@ pub(crate) struct Layout {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) start: u64,
-    /// The position after its last byte.
+    /// The position after the record's last byte.
     pub(crate) end: u64,
     pub(crate) checksum: u64,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Reader<F> {
     previous: Option<u64>,
     /// How far the log has been read. After its end, a log that was cut off has only zeros from here on.
     pub(crate) position: u64,
-    /// Whether it has ended at a whole record that is not valid.
+    /// Whether the reader has ended at a whole record that is not valid.
     pub(crate) is_corrupt: bool,
 }
 

@@ -37,11 +37,12 @@ pub async fn create(
     Ok((name, folder))
 }
 
-/// Moves a folder with data of the volume `original` into a new volume. Returns its new path, or `None` if it is empty.
+/// Moves a folder with data of the volume `original` into a new volume. Returns the new path, or `None` if the folder
+/// is empty.
 ///
 /// # Errors
 ///
-/// If Docker does not respond, or the folder is on another file system. It then stays where it is.
+/// If Docker does not respond, or the folder is on another file system. The folder then stays where it is.
 pub async fn set_folder_aside(
     storage: &Storage,
     (original, content): (&str, PathBuf),
@@ -61,14 +62,15 @@ pub async fn set_folder_aside(
         return Err(failure);
     }
     if is_path_name(original) {
-        // Once the original has left, only this shows that its path belongs on a disk that may not be mounted.
+        // Once the original has left, only this record shows that its path belongs on a disk that may not be mounted.
         storage.note_disk(&name).await?;
     }
     tracing::warn!(volume = original, aside = name, "set aside: {}", reason.describe());
     Ok(Some(folder))
 }
 
-/// Removes a volume, and keeps its data in a new one. Returns the folder of that, or `None` if there is no data.
+/// Removes a volume, and keeps its data in a new volume. Returns the new volume's folder, or `None` if there is no
+/// data.
 ///
 /// # Errors
 ///
@@ -84,7 +86,7 @@ pub async fn set_aside(
         return Ok(None);
     }
     let folder = move_content_aside(storage, name, reason, at).await?;
-    // Docker Compose may have created it.
+    // Docker Compose may have created the volume.
     storage.discard_volume(name).await?;
     Ok(folder)
 }

@@ -16,12 +16,12 @@ use muster_logic::volumes::standby::SUFFIX;
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
 use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
 
-/// Key of these volumes. No Compose file can have it.
+/// Key of volumes with standby copies. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
 /// Folder with the journal.
 const JOURNAL: &str = "muster-journal";
 
-/// Returns the name of a copy by that of its volume.
+/// Returns the name of a copy from the name of its volume.
 pub fn name_of(volume: &str) -> Option<&str> {
     volume.strip_suffix(SUFFIX)
 }
@@ -48,7 +48,8 @@ pub struct CopyLocation {
 }
 
 impl CopyLocation {
-    /// Returns the place of a copy on this host, if there is one. A volume of the user with its name does not count.
+    /// Returns the place of a copy on this host, if there is one. A volume of the user with the same name does not
+    /// count.
     pub async fn find(storage: &Storage, name: &str) -> Result<Option<Self>, String> {
         let all = storage.volumes().await.map_err(|error| error.sentence())?;
         if !all.iter().any(|one| one.name == volume_of(name) && one.key == KEY) {
@@ -209,8 +210,8 @@ impl CopyLocation {
         blocking(prepare).await
     }
 
-    /// Commits and applies a journal, after which the copy has this state. `marks` are those that its parts had when the
-    /// update began. Blocks.
+    /// Commits and applies a journal, after which the copy has this state. `marks` are the marks that the parts had
+    /// when the update began. Blocks.
     pub fn apply(
         &self,
         journal: Journal,

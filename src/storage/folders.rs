@@ -1,9 +1,10 @@
-//! The paths that muster manages on this host. It changes no path that is not on this list.
+//! The paths that muster manages on this host. muster changes no path that is not on this list.
 //!
-//! An *original* is a folder or file that services mount; its key is its path. All other entries are copies beside one.
+//! An *original* is a folder or file that services mount; its key is its path. All other entries are copies beside an
+//! original.
 //!
-//! If the path of an original is a symbolic link, its copies are beside the target, so that they are on its disk. Each also
-//! gets a link under its usual name. muster never follows these links, because containers may replace them.
+//! If the path of an original is a symbolic link, its copies are beside the target, so that they are on its disk. Each
+//! copy also gets a link under its usual name. muster never follows these links, because containers may replace them.
 
 mod links;
 mod placing;
@@ -87,7 +88,7 @@ impl Folders {
         lock(&self.blocked).clone()
     }
 
-    /// Replaces these.
+    /// Replaces the list of blocked paths.
     pub fn set_blocked(&self, blocked: BTreeMap<String, String>) {
         *lock(&self.blocked) = blocked;
     }

@@ -13,7 +13,8 @@ use crate::storage::{Storage, plain_folder};
 use muster_model::{Failure, WallSeconds};
 use muster_sync::{Pass, Progress, if_exists, open_beneath, path_of};
 
-/// Follows the name of a volume in that of its replaced files, so that they never pass for all of its data.
+/// Suffix for the volume that keeps the replaced files of another, so that they never pass for all of that volume's
+/// data.
 const ASIDE_SUFFIX: &str = ".files";
 
 /// Moves `path` from the folder `restored` into a volume. Returns the volume that holds the previous version, if any.
@@ -24,7 +25,7 @@ pub async fn graft(
     at: WallSeconds,
 ) -> Result<Option<String>, Failure> {
     let root = plain_folder(storage, volume).await?;
-    // The exchange happens in the volume that stays, so a crash leaves neither version in a temporary one.
+    // The exchange happens in the volume that stays, so a crash leaves neither version in a temporary volume.
     let (name, folder) =
         aside::create(storage, &format!("{volume}{ASIDE_SUFFIX}"), Reason::Restored, at).await?;
     storage.rename(restored, folder.clone()).await?;

@@ -16,9 +16,9 @@ use muster_sync::{Likeness, Mark, if_exists};
 pub(crate) struct Identity {
     pub(crate) path: PathBuf,
     pub(crate) mark: Mark,
-    /// The mount point of its file system.
+    /// The mount point of the data's file system.
     pub(crate) disk: String,
-    /// The creation time of that file system's root, which distinguishes it from others mounted there.
+    /// The creation time of that file system's root, which distinguishes it from other file systems mounted there.
     formatted: Option<(i64, u32)>,
     /// Whether that file system accepted writes.
     pub(crate) was_writable: bool,
@@ -27,10 +27,10 @@ pub(crate) struct Identity {
 /// Why data counts as missing. Each message completes a sentence that begins with its name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Absence {
-    /// Nothing is mounted where its disk was.
+    /// Nothing is mounted where the data's disk was.
     #[error("has disappeared: its disk `{0}` is not mounted")]
     NotMounted(String),
-    /// It is new, and would be created in the place of a disk that has other data.
+    /// The data is new, and would be created in the place of a disk that has other data.
     #[error("belongs on the disk `{0}`, which is not mounted")]
     AwaitsDisk(String),
     /// Nothing, or only an empty folder, is in its place on this disk.
@@ -39,19 +39,20 @@ pub enum Absence {
     /// The volume is intact, but its disk was mounted after Docker started.
     #[error("is on the disk `{0}`, but Docker has not loaded it: run `systemctl restart docker`")]
     UnknownToDocker(String),
-    /// Other files are in its place on this disk.
+    /// Other files are in the data's place on this disk.
     #[error("has been replaced by other files on the disk `{0}`")]
     Replaced(String),
-    /// Its path leads to another file system, which is mounted here.
+    /// The data's path leads to another file system, which is mounted here.
     #[error("has disappeared: another disk is in its place at `{0}`")]
     OtherDisk(String),
-    /// This disk has an earlier state of it.
+    /// This disk has an earlier state of the data.
     #[error("has been rolled back to an older state on the disk `{0}`")]
     Older(String),
-    /// A copy with its label is in its place on this disk. It may be incomplete: `rsync` copies the label first.
+    /// A copy with the data's label is in its place on this disk. The copy may be incomplete: `rsync` copies the label
+    /// first.
     #[error("has been replaced by a copy on the disk `{0}`")]
     Copied(String),
-    /// It is there, but this disk has stopped accepting writes.
+    /// The data is there, but this disk has stopped accepting writes.
     #[error("cannot be written: its disk `{0}` has become read-only")]
     ReadOnly(String),
     /// Reading the disk failed with this error.
@@ -60,12 +61,12 @@ pub enum Absence {
 }
 
 impl Absence {
-    /// Returns true if a person has put other files in its place. No fault of a disk does that.
+    /// Returns true if a person has put other files in the data's place. No fault of a disk does that.
     pub fn is_replacement(&self) -> bool {
         matches!(self, Self::Replaced(_) | Self::Copied(_))
     }
 
-    /// Returns true if there is no working disk in its place, so that nothing may be written there.
+    /// Returns true if there is no working disk in the data's place, so that nothing may be written there.
     pub fn lacks_disk(&self) -> bool {
         match self {
             Self::NotMounted(_)
@@ -108,7 +109,7 @@ impl Identity {
         })
     }
 
-    /// Looks for the data at its current path. That is `None` for a volume that Docker no longer has.
+    /// Looks for the data at its current path. The path is `None` for a volume that Docker no longer has.
     pub(crate) fn verify(&self, path: Option<&Path>) -> Result<(), Absence> {
         let unreadable =
             |error: io::Error| Absence::Unreadable(self.disk.clone(), error.to_string());
@@ -152,7 +153,7 @@ impl Identity {
 
 /// Returns true if the path is a file or contains any. Ignores empty directories, which Docker creates.
 pub(crate) fn has_files(path: &Path) -> io::Result<bool> {
-    // The deadline keeps it from reading any content.
+    // The deadline keeps the inspection from reading any content.
     Ok(inspect_volume(path, Instant::now())?.is_some_and(|found| !found.empty))
 }
 

@@ -134,7 +134,7 @@ impl Walk {
             names.sort();
             for name in names {
                 let found = match open_beneath(root, &name) {
-                    // It was deleted in the meantime.
+                    // The entry was deleted in the meantime.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     found => found?,
                 };

@@ -29,9 +29,9 @@ pub(crate) struct Entry {
     /// The app and the key in the labels of a volume that muster has created.
     pub(crate) labels: Option<(String, String)>,
     pub(crate) users: Users,
-    /// Whether services are waiting for it. Files that appear then may be half of a copy that somebody is making.
+    /// Whether services are waiting for the data. Files that appear then may be half of a copy that somebody is making.
     pub(crate) is_awaited: bool,
-    /// Whether it was empty when a container first used it, and has not been replaced by a copy since.
+    /// Whether the data was empty when a container first used it, and has not been replaced by a copy since.
     #[serde(default)]
     pub(crate) started_empty: bool,
 }
@@ -113,7 +113,8 @@ impl KnownData {
     ///
     /// # Errors
     ///
-    /// If the file is damaged, or cannot be written. In the second case the change applies, and is saved with the next one.
+    /// If the file is damaged, or cannot be written. In the second case the change applies, and is saved with the next
+    /// change.
     pub(crate) fn update(
         &self,
         change: impl FnOnce(&mut BTreeMap<String, Entry>),
@@ -130,7 +131,7 @@ impl KnownData {
         Ok(())
     }
 
-    /// Returns the disk that would hold a new volume, if this host has volumes on it and it is not mounted. Blocks.
+    /// Returns the disk that would hold a new volume, if that disk has volumes of this host and is not mounted. Blocks.
     pub(crate) fn unmounted_volume_disk(&self) -> io::Result<Option<String>> {
         let folder_of = |(name, entry): (&String, &Entry)| {
             let path = entry.identity.as_ref()?.path.to_str()?;
@@ -140,7 +141,7 @@ impl KnownData {
         folders.iter().find_map(|folder| self.unmounted_disk(folder).transpose()).transpose()
     }
 
-    /// Returns the disk that would hold a path, if this host has data on it and it is not mounted. Blocks.
+    /// Returns the disk that would hold a path, if that disk has data of this host and is not mounted. Blocks.
     pub(crate) fn unmounted_disk(&self, path: &str) -> io::Result<Option<String>> {
         let entries = lock(&self.entries);
         let disks = entries.values().filter_map(|entry| Some(&entry.identity.as_ref()?.disk));

@@ -68,7 +68,8 @@ impl CopyLocation {
         Ok(())
     }
 
-    /// Adds the logs of a copy to those of its `parts`. Returns for each database why commits may be missing.
+    /// Adds the streamed logs of a copy to the logs in its `parts`. Returns for each database why commits may be
+    /// missing.
     pub fn install_logs(
         &self,
         copy: &StandbyCopy,

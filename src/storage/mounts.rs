@@ -48,12 +48,13 @@ pub(crate) fn disk_at(path: &Path, mounts: &str) -> io::Result<String> {
     Ok(mount_above(&existing.next().transpose()?.unwrap_or_default().to_string_lossy(), mounts))
 }
 
-/// Returns the location of a path on a file server, if it is on one. It is the same for every host that mounts it.
-/// `mounts` is the content of `/proc/self/mountinfo`. Only blocks if an automounter has yet to mount the path.
+/// Returns the location of a path on a file server, if it is on one. The location is the same on every host that mounts
+/// the share. `mounts` is the content of `/proc/self/mountinfo`. Only blocks if an automounter has yet to mount the
+/// path.
 pub fn share(path: &str, mounts: &str) -> Option<String> {
     let mut found = file_system(path, mounts)?;
     if found.kind == "autofs" {
-        // The access makes it mount the share, also if the path does not exist.
+        // The access makes the automounter mount the share, also if the path does not exist.
         let _ = fs::metadata(format!("{path}/."));
         found = file_system(path, &fs::read_to_string(MOUNT_TABLE).ok()?)?;
     }

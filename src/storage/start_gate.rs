@@ -66,8 +66,8 @@ impl StartGate {
         self.starts.write().await
     }
 
-    /// Waits until no container uses these frozen volumes, and blocks starts. If one is a mount point, whose files take long
-    /// to replace, containers with other data can still start.
+    /// Waits until no container uses these frozen volumes, and blocks starts. If a volume is a mount point, whose files
+    /// take long to replace, containers with other data can still start.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl StartGate {
 ///
 /// # Errors
 ///
-/// If one is still in use after `limit`.
+/// If a volume is still in use after `limit`.
 pub async fn await_all(storage: &Storage, volumes: &[&str], limit: Duration) -> Result<(), String> {
     for name in volumes {
         let released = await_release(storage, name, limit).await;

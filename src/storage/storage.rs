@@ -18,14 +18,14 @@ use muster_docker::{CreateVolume, EngineError, Labelled, VolumeInfo};
 use muster_logic::volumes::{aside, moves};
 use muster_model::{Failure, LocalVolume, is_path_name};
 
-/// Time limit for the sizes of all folders in a listing. Those that are left have none.
+/// Time limit for the sizes of all folders in a listing. The remaining folders get no size.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent reads for users. One on a failing disk may never end.
 const READS_MAX: usize = 4;
 
 /// The app in the labels of standby copies of managed folders. No app can have this name.
 pub(crate) const PART_APP: &str = "muster.standby";
-/// Between the name of a volume and the random part in the name of its temporary one.
+/// Between the name of a volume and the random part in the name of its temporary volume.
 pub(crate) const TEMP_INFIX: &str = ".backup-";
 
 /// The volumes and managed folders of this host.
@@ -54,7 +54,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Describes it for users.
+    /// Describes the error for users.
     pub fn sentence(&self) -> String {
         match self {
             Self::Docker(error) => error.sentence(),
@@ -160,8 +160,8 @@ impl Storage {
         blocking(move || folders.rename(&from, &to)).await.map_err(|error| write_failure(&error))
     }
 
-    /// Fails if data of another host will not fit into its place. That only happens with a mount point, because its copies
-    /// are on another file system. `size` may block.
+    /// Fails if data of another host will not fit into its place. Space only runs out with a mount point, because its
+    /// copies are on another file system. `size` may block.
     pub async fn check_room(
         &self,
         name: &str,
@@ -208,7 +208,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Returns the containers that mount it and are not stopped.
+    /// Returns the containers that mount a volume or folder and are not stopped.
     pub async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
         let mut all = BTreeSet::new();
         for name in self.aliases(name).await {
@@ -217,7 +217,7 @@ impl Storage {
         Ok(all)
     }
 
-    /// Returns the running containers that can write to it.
+    /// Returns the running containers that can write to a volume or folder.
     pub async fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError> {
         let mut all = BTreeSet::new();
         for name in self.aliases(name).await {

@@ -58,7 +58,7 @@ enum Stage {
     Saving,
     /// The mount point is being filled. Only the spare folder has its old files.
     Filling,
-    /// The mount point is complete, and the spare folder is taking the place of the other one.
+    /// The mount point is complete, and the spare folder is taking the place of the other folder.
     Committed,
 }
 
@@ -270,7 +270,7 @@ fn check_disk(folder: &Path, mark: &Mark) -> io::Result<()> {
     }
 }
 
-/// Gives a folder the files and attributes of another one, durably.
+/// Gives a folder the files and attributes of another folder, durably.
 fn replace(folder: &Path, source: &Path) -> io::Result<()> {
     empty_folder(folder)?;
     muster_sync::copy(source, folder, Pass::Last, &Progress::default(), UnixStream::pair()?)

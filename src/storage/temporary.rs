@@ -17,7 +17,7 @@ const KEY: &str = "muster:temporary";
 /// A temporary volume.
 #[derive(Debug)]
 pub struct TempVolume {
-    /// Its name in Docker.
+    /// The volume's name in Docker.
     pub name: String,
     /// The folder with its files.
     pub folder: PathBuf,
@@ -33,7 +33,7 @@ impl TempVolume {
         Ok(Self { folder: plain_folder(storage, &name).await?, name })
     }
 
-    /// Deletes it. If that fails, the next backup tries again.
+    /// Deletes the volume. If that fails, the next backup tries again.
     pub async fn remove(self, storage: &Storage) {
         remove(storage, &self.name).await;
     }

@@ -22,9 +22,9 @@ pub enum Occasion {
     Start,
     /// A container mounts the data. Its identity is recorded on first sight.
     InUse,
-    /// A running container mounts it read-write, and would keep the old folder if the path were replaced.
+    /// A running container mounts the data read-write, and would keep the old folder if the path were replaced.
     Written,
-    /// No container has mounted it yet.
+    /// No container has mounted the data yet.
     Unused,
 }
 
@@ -35,7 +35,8 @@ impl Storage {
         self.look_for(name).await
     }
 
-    /// Fails if a volume or folder is missing, or something that services mount in it. Call it before reading the data.
+    /// Fails if a volume or folder is missing, or something in it that services mount. Call this before reading the
+    /// data.
     pub async fn verify(&self, name: &str) -> Result<(), String> {
         let absence = self.absence(name).await.map_err(|error| error.sentence())?;
         if let Some(absence) = absence.filter(|absence| !matches!(absence, Absence::ReadOnly(_))) {
@@ -200,7 +201,8 @@ impl Storage {
         all.map(|(name, entry)| (name, (entry.users, entry.identity.is_none()))).collect()
     }
 
-    /// Returns [`Storage::volumes`] and those that Docker has lost, which still belong to this host and to their apps.
+    /// Returns [`Storage::volumes`] and the volumes that Docker has lost, which still belong to this host and to their
+    /// apps.
     pub async fn owned_volumes(&self) -> Result<Vec<Labelled>, EngineError> {
         let mut all = self.volumes().await?;
         let mut known = self.known.all();
@@ -261,7 +263,7 @@ impl Storage {
         self.on_known(name, move |_| Ok(identity.verify(path.as_deref()).err())).await
     }
 
-    /// Fails for a new volume while the disk of the others is not mounted: the disk would hide it later.
+    /// Fails for a new volume while the disk of the other volumes is not mounted: the disk would hide it later.
     pub(crate) async fn require_volume_disk(&self, name: &str) -> Result<(), StorageError> {
         let is_new = self.known.get(name).is_none();
         let require = move |known: &KnownData| match known.unmounted_volume_disk()? {

@@ -57,7 +57,7 @@ impl Attributes {
         })
     }
 
-    /// Returns those of the folder around the copy of a single file.
+    /// Returns the attributes of the folder around the copy of a single file.
     pub(crate) fn private_folder() -> Self {
         let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
         Self { mode: 0o40700, uid, gid, changed: (0, 0), extended: Vec::new() }
@@ -78,7 +78,7 @@ impl Attributes {
         if found.is_symlink() {
             return Ok(());
         }
-        // A link may have taken its place by now.
+        // A link may have taken the file's place by now.
         let path = &path_of(&file);
         // A change of the owner removes some permissions.
         chmod(path, Mode::from_raw_mode(self.mode & 0o7777))?;
@@ -152,7 +152,7 @@ fn read_xattrs(path: &Path) -> io::Result<Vec<(RelativePath, RelativePath)>> {
         let mut value = vec![0; VALUE_MAX];
         match getxattr(path, one, value.as_mut_slice()) {
             Ok(length) => found.push((name(one), name(&value[..length]))),
-            // It was removed in the meantime.
+            // The attribute was removed in the meantime.
             Err(Errno::NODATA) => {}
             Err(error) => return Err(error.into()),
         }

@@ -29,13 +29,13 @@ const SEEK_THRESHOLD: u64 = 1 << 20;
 pub(crate) struct BlockReader<'f> {
     file: &'f File,
     block: Vec<u8>,
-    /// Offset of the next block. After the last one, the size of the file.
+    /// Offset of the next block. After the last block, the size of the file.
     pub(crate) offset: u64,
     is_at_end: bool,
 }
 
 impl<'f> BlockReader<'f> {
-    /// Starts at the beginning of a file. `size` is that of a block, at most [`BLOCK_SIZE`].
+    /// Starts at the beginning of a file. `size` is the size of a block, at most [`BLOCK_SIZE`].
     pub(crate) fn new(file: &'f File, size: usize) -> Self {
         Self { file, block: vec![0; size], offset: 0, is_at_end: false }
     }

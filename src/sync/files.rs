@@ -75,7 +75,7 @@ pub(crate) fn open_source(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Calls `enter` before it reads each folder from `top` down, and `visit` for all other entries, with their folder.
+/// Calls `enter` before reading each folder from `top` down, and `visit` for all other entries, with their folder.
 pub(crate) fn walk(
     root: &File,
     top: &Path,
@@ -134,7 +134,7 @@ pub(crate) fn is_on_fuse(file: &File) -> io::Result<bool> {
 /// If a write has failed.
 pub fn flush(file: &File) -> io::Result<()> {
     rustix::fs::syncfs(file)?;
-    // The kernel does not pass that call on to a FUSE server, whose own files are on other file systems.
+    // The kernel does not pass `syncfs` on to a FUSE server, whose own files are on other file systems.
     if is_on_fuse(file)? {
         rustix::fs::sync();
     }
@@ -201,7 +201,7 @@ pub fn empty_folder(path: &Path) -> io::Result<()> {
     }
     let mut folder = open_root(path)?;
     let identity = |folder: &File| folder.metadata().map(|found| (found.dev(), found.ino()));
-    // For each folder above: its identity, the subfolder that is being emptied, and the remaining ones.
+    // For each folder above: its identity, the subfolder that is being emptied, and the remaining subfolders.
     let mut above = Vec::new();
     let mut subfolders = remove_files(&folder)?;
     loop {

@@ -23,7 +23,8 @@ use crate::files::{error_context, if_exists, open_regular};
 use crate::wire::{self, HASH_LEN};
 
 /// Bytes that are reserved for a list of fingerprints; only those in use take memory. glibc returns allocations of this
-/// size to the kernel. It keeps smaller ones for the thread that freed them, and each pass may run on another thread.
+/// size to the kernel. It keeps smaller allocations for the thread that freed them, and each pass may run on another
+/// thread.
 const RESERVED_BYTES: usize = 32 << 20;
 /// Number of appended fingerprints above which the file is sorted again.
 const APPENDED_MAX: u64 = 16_384;
@@ -74,7 +75,7 @@ pub fn index_path(copy: &Path) -> PathBuf {
 #[derive(Debug)]
 pub(crate) struct Index {
     path: PathBuf,
-    /// The file and the number of its sorted fingerprints, if these were not read.
+    /// The file and the number of its sorted fingerprints, if the fingerprints were not read.
     unread: Option<(File, u64)>,
     /// The other fingerprints from earlier passes, sorted.
     known: Vec<u8>,
@@ -93,7 +94,7 @@ impl Index {
         Ok(index)
     }
 
-    /// Opens the index for a pass that lists only some files, and keeps the fingerprints of the others.
+    /// Opens the index for a pass that lists only some files, and keeps the fingerprints of the other files.
     pub(crate) fn open(copy: &Path) -> io::Result<Self> {
         let path = index_path(copy);
         let mut index =
@@ -198,7 +199,7 @@ impl Index {
         if next.as_flattened() == self.known {
             return Ok(());
         }
-        // A container may have put a link there.
+        // A container may have put a link at the index's path.
         if_exists(fs::remove_file(&self.path))?;
         File::create_new(&self.path)?.write_all(next.as_flattened())
     }

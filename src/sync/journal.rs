@@ -38,7 +38,7 @@ const DRAFTS_FILE: &str = "drafts";
 enum Entry {
     /// The next entries belong to this copy.
     Part(RelativePath),
-    /// The same for a copy that must exist.
+    /// Like `Part`, for a copy that must exist.
     Existing {
         /// Absolute unless it is below the root.
         path: RelativePath,
@@ -72,22 +72,22 @@ pub struct Journal {
     blocks: File,
     /// Size of `blocks`.
     length: u64,
-    /// The share of each copy in that.
+    /// The share of each copy in `length`.
     lengths: HashMap<PathBuf, u64>,
     steps: BufWriter<File>,
     /// Whether `steps` has a last pass that failed.
     is_partial: bool,
     pub(crate) drafts: Drafts,
-    /// Files of the copies whose time does not prove that they are unchanged. It matters for senders without stamps.
+    /// Files of the copies whose time does not prove that they are unchanged. Only matters for senders without stamps.
     pub(crate) unsure: HashSet<RelativePath>,
-    /// The same after this journal was applied.
+    /// The value of `unsure` after this journal was applied.
     next_unsure: HashSet<RelativePath>,
     /// What the last pass replaces in each copy.
     replacements: HashMap<PathBuf, Replacement>,
 }
 
 impl Journal {
-    /// Begins a journal in the folder `at` for copies in the folder `root`. Discards an incomplete one.
+    /// Begins a journal in the folder `at` for copies in the folder `root`. Discards an incomplete journal.
     ///
     /// # Errors
     ///
@@ -176,7 +176,8 @@ impl Journal {
     }
 
     /// Receives a folder from [`send`](crate::send()). `part` is the name of its copy. An early pass only collects
-    /// blocks. All copies need a last pass, and no folder may change between the first and the end of the last one.
+    /// blocks. All copies need a last pass, and no folder may change from the start of the first of these passes to the
+    /// end of the last.
     ///
     /// # Errors
     ///
@@ -284,7 +285,8 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// If a last pass failed since the restart, or it cannot be written to the disk. Then the copies keep their state.
+    /// If a last pass failed since the restart, or the journal cannot be written to the disk. Then the copies keep
+    /// their state.
     pub fn commit(mut self, note: &str) -> io::Result<()> {
         self.write_end(note).map_err(error_context("write", &self.at))
     }

@@ -1,7 +1,7 @@
-//! Tells a folder from another one at the same path, and from an earlier state of itself.
+//! Tells a folder from another folder at the same path, and from an earlier state of itself.
 //!
 //! The label is an extended attribute of the folder, because programs such as PostgreSQL refuse a folder that contains
-//! a file of ours. Where none can be written, the folder's creation time or inode has to do.
+//! a file of ours. Where no label can be written, the folder's creation time or inode has to do.
 
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
@@ -16,7 +16,7 @@ use crate::files::is_on_fuse;
 
 /// Names of the attribute. Containers cannot see the first, but only root outside a user namespace can write it.
 pub(crate) const ATTRIBUTES: [&str; 2] = ["trusted.muster.id", "user.muster.id"];
-/// Maximum length of its value in bytes.
+/// Maximum length of a label's value in bytes.
 const LABEL_MAX: usize = 64;
 
 /// The identity of a folder or file at one moment.
@@ -37,11 +37,11 @@ struct Label {
 /// How a folder relates to one that was seen before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Likeness {
-    /// It is that folder.
+    /// The folder that was seen before.
     Same,
-    /// It is an earlier state of that folder.
+    /// An earlier state of the folder that was seen before.
     Older,
-    /// It is another one.
+    /// A different folder.
     Other,
 }
 
@@ -88,7 +88,7 @@ impl Mark {
         };
         let value = format!("{:016x} {}", label.id, label.sequence);
         for name in ATTRIBUTES {
-            // If it exists, somebody has labelled the folder through another path meanwhile.
+            // If the attribute exists, somebody has labelled the folder through another path meanwhile.
             if matches!(
                 fsetxattr(&folder, name, value.as_bytes(), flags),
                 Ok(()) | Err(Errno::EXIST)
@@ -105,7 +105,8 @@ impl Mark {
         self.label.is_some()
     }
 
-    /// Returns true if the folder that is found now was created at another time. With the same label, it is a copy.
+    /// Returns true if the folder that is found now was created at another time. With the same label, the folder is a
+    /// copy.
     pub fn is_recreated(&self, found: &Self) -> bool {
         self.created.zip(found.created).is_some_and(|(before, now)| before != now)
     }

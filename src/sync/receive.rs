@@ -29,7 +29,7 @@ const RACY_MTIME: (i64, i64) = (0, 0);
 pub struct Progress {
     /// Size of all files that were listed.
     pub total: AtomicU64,
-    /// Size of those that are up to date.
+    /// Size of the files that are up to date.
     pub done: AtomicU64,
     /// Number of bytes that were sent.
     pub received: AtomicU64,
@@ -248,7 +248,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         Ok(entry_path(&folder.file, name.entry()?))
     }
 
-    /// Sets the attributes of the current folder. If all its entries were listed, first deletes the others.
+    /// Sets the attributes of the current folder. If the listing was complete, first deletes unlisted entries.
     fn finish_folder(&mut self, is_whole: bool) -> io::Result<()> {
         let folder = self.current.take().ok_or_else(|| invalid("the end belongs to no folder"))?;
         let Folder { file, attributes, mut listed, path: _ } = folder;
@@ -353,7 +353,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         let path = &open.resolved.path;
         let Some(attributes) = attributes else {
             return match self.pass {
-                // The next pass removes it.
+                // The next pass removes the file.
                 Pass::Early => set_time(path, RACY_MTIME),
                 Pass::Last => Err(deleted_error()),
             };
@@ -403,7 +403,7 @@ pub(crate) fn content_missing() -> io::Error {
     invalid("its content was not sent")
 }
 
-/// Returns the file of the copy that a listed one updates, if there is one.
+/// Returns the file of the copy that a listed file updates, if there is one.
 pub(crate) fn existing_copy(
     path: &Path,
     linked: bool,
@@ -414,7 +414,7 @@ pub(crate) fn existing_copy(
     Ok(found.filter(|found| found.nlink() == 1 || (linked && seen.insert(found.ino()))))
 }
 
-/// Returns true if a file of the copy has the size and modification time of a listed one.
+/// Returns true if a file of the copy has the size and modification time of a listed file.
 pub(crate) fn has_size_and_time(found: &Metadata, listed: &ListedFile) -> bool {
     found.size() == listed.size && (found.mtime(), found.mtime_nsec()) == listed.about.changed
 }

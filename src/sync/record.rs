@@ -25,7 +25,7 @@ pub(crate) enum Listing {
     All,
     /// All entries, to find those in which the copy differs.
     Scan,
-    /// Only those that have changed.
+    /// Only the files that have changed.
     Changes,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Returns the touched paths that are not below another one.
+    /// Returns the touched paths that are not below another touched path.
     pub(crate) fn roots(&self) -> Vec<PathBuf> {
         let is_covered =
             |path: &PathBuf| path.ancestors().skip(1).any(|above| self.touched.contains(above));
@@ -62,7 +62,7 @@ pub(crate) struct Recorder<'j, W: Write> {
     findings: Findings,
     writer: BufWriter<W>,
     progress: &'j Progress,
-    /// The folder whose entries are being listed, and the same in the copy if it has one.
+    /// The folder whose entries are being listed, and the same folder in the copy, if it exists there.
     folder: (PathBuf, Option<File>),
     /// Inodes of files of the copy with several names that already belong to one of the sender's files.
     seen: HashSet<u64>,

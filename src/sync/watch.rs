@@ -30,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct Watcher {
     events: Arc<Events>,
-    /// With the time of the last use.
+    /// The watched folders, each with the time of its last use.
     folders: Mutex<HashMap<PathBuf, (Instant, SharedState)>>,
 }
 
@@ -104,7 +104,7 @@ impl Watcher {
         started.map_err(|error| error.to_string())
     }
 
-    /// Forgets a reader that will not ask again, and stops watching the folder if it has no other.
+    /// Forgets a reader that will not ask again, and stops watching the folder if it has no other reader.
     pub fn release(&self, path: &Path, reader: &str) {
         let state = self.state(path);
         lock(&state).tree.take_if(|tree| !tree.remove_reader(reader));

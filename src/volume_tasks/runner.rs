@@ -29,7 +29,7 @@ pub async fn preview_move(api: Api<'_>, request: &MoveVolume) -> Result<MovePrev
     Ok(MovePreview { scope: moving.scope(), plan })
 }
 
-/// Adds a task on behalf of an operator. Returns it, and its work for the caller to spawn.
+/// Adds a task on behalf of an operator. Returns the task, and its work for the caller to spawn.
 pub fn start(
     tasks: &Tasks,
     backend: Box<dyn Backend>,

@@ -31,7 +31,7 @@ pub(crate) struct Bucket {
     signer: Signer,
     /// The last known ETag of each object.
     tags: BTreeMap<String, String>,
-    /// Whether the server has refused a current ETag in quotes, as Ceph does. Others require them.
+    /// Whether the server has refused a current ETag in quotes, as Ceph does. Other servers require the quotes.
     strips_quotes: bool,
 }
 
@@ -114,7 +114,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Replaces the object with this ETag, or creates one.
+    /// Replaces the object with this ETag, or creates the object.
     async fn put(
         &self,
         name: &str,
@@ -141,7 +141,8 @@ impl Bucket {
             headers.into_iter().fold(request, |all, (name, value)| all.header(name, value));
         let request = request.body(Full::from(body)).map_err(connection)?;
         let exchange = async {
-            // Servers close idle connections, and MinIO also those with a refused upload. Conditions make a retry safe.
+            // Servers close idle connections, and MinIO also connections with a refused upload. Conditions make a retry
+            // safe.
             let response = match self.client.request(request.clone()).await {
                 Err(error) if !error.is_connect() => self.client.request(request).await,
                 Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => {
@@ -179,7 +180,7 @@ fn parse(address: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
-/// Fails unless a response is a success. Only quotes its code, because servers repeat keys in their messages.
+/// Fails unless a response is a success. Only quotes the error code, because servers repeat keys in their messages.
 fn check(response: &Response<Bytes>) -> Result<(), WitnessError> {
     if response.status().is_success() {
         return Ok(());

@@ -31,7 +31,7 @@ pub enum WitnessError {
     /// The server has refused a request.
     #[error("the server responded with {0}")]
     Refused(String),
-    /// The address is not that of the bucket's region.
+    /// The address does not belong to the bucket's region.
     #[error("the bucket is in the region `{0}`")]
     Region(String),
     /// See [`TIMEOUT`].

@@ -43,7 +43,7 @@ impl Volumes for Agent {
         let local = self.local_volumes(&cluster);
         let (all, silent) = cluster.call_all(local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
-        // Last, because a host may have failed while the others were measuring.
+        // Queried last, because a host may have failed while other hosts were measuring.
         let databases = cluster.core.query(|core| sync::databases(&core.view())).await?;
         Ok(ClusterVolumes { hosts: hosts.collect(), silent, moves: Some(moves), databases })
     }
@@ -305,7 +305,7 @@ impl Agent {
                     && view.about.is_none()
                     && (view.folder.is_none() || view.used_on.is_some());
             let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
-            // Docker Compose may have created it, before muster took over the app.
+            // Docker Compose may have created the volume, before muster took over the app.
             let is_old_copy = view.used_on.is_some();
             let LocalVolume { name: volume, size, .. } = view.volume;
             let original = moves::destination(&volume).or_else(|| original_of(&volume));

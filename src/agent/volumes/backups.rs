@@ -240,7 +240,7 @@ impl Agent {
         run_detached(&self.cluster()?, |cluster| work(self.clone(), cluster)).await
     }
 
-    /// Also writes the audit entry in that task.
+    /// Like `detached`, but the task also writes the audit entry.
     async fn detached_and_audited<T, F>(
         &self,
         principal: &Principal,
@@ -294,7 +294,7 @@ impl Agent {
             read(core.state()).ok_or_else(settings::not_configured)
         };
         let settings = cluster.core.query(query).await??;
-        // One error instead of one for each volume.
+        // Opens the repository first, to report one error instead of one for each volume.
         Restic::with_settings(self, cluster, settings.clone()).open().await?;
         let call = calls::BackUp(calls::HostBackup {
             request: request.clone(),

@@ -84,7 +84,7 @@ impl Cluster {
         Ok(paths)
     }
 
-    /// Waits until this host knows that a rehearsal runs. Until then, it would delete its volumes.
+    /// Waits until this host knows that a rehearsal runs. Until then, the host would delete the rehearsal's volumes.
     async fn await_rehearsal(&self, app: &AppName) -> Result<(), Failure> {
         let is_known = async || {
             let app = app.clone();

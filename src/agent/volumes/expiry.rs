@@ -83,7 +83,7 @@ async fn on_full_disks(
 impl Cluster {
     async fn delete_due(&self, disks: &mut BTreeMap<u64, Disk>) -> Result<(), Failure> {
         let (now, mut all) = (self.core.now().wall, list(&self.storage).await?);
-        // A user may have mounted it to look at the data.
+        // A user may have mounted the volume to look at the data.
         let volumes = self.storage.local_volumes(false).await?;
         let mounted = volumes.iter().filter(|volume| !volume.containers.is_empty());
         all.retain(|aside| mounted.clone().all(|volume| volume.name != aside.name()));

@@ -86,7 +86,7 @@ impl Task<'_> {
         let request = MoveVolume { volume: volume.clone(), host: self.cluster.host.to_string() };
         let preview = self.agent.preview_move(&Principal::Local, request.clone());
         let MovePreview { scope, plan } = preview.await?;
-        // A copy that a move replaces expires, so only a user may decide that.
+        // A copy that a move replaces expires, so only a user may decide to replace it.
         if let Some(name) = scope.replaces.first() {
             let hint = format!(
                 "`muster volume mv --replace {volume} {preferred}` replaces it, and keeps it for 7 days"

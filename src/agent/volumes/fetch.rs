@@ -41,7 +41,7 @@ impl Agent {
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();
         let query = move |core: &Core| {
-            // The host that was asked may be too old to check this.
+            // The host that was asked may be too old to check the versions.
             check_versions(&core.view(), name.as_ref().unwrap_or(&key))?;
             let declared =
                 core.state().winner(&app).and_then(|revision| revision.volumes.get(&key));
@@ -72,7 +72,7 @@ impl Agent {
         };
         cluster.update_folders().await;
         let (volume, from, paths) = cluster.core.on_snapshot(query).await??;
-        // All of them, so that a move fails before it has copied anything.
+        // Checks all paths first, so that a move fails before it has copied anything.
         for path in paths {
             let conflict = self.storage.on_folder(&path, Folders::conflict).await;
             if let Some(reason) = conflict.map_err(|error| ApiError::cluster(error.sentence()))? {
@@ -92,7 +92,8 @@ impl Agent {
         let from = from.ok_or_else(|| {
             ApiError::cluster(format!("host `{}` is not a known member", request.from))
         })?;
-        // An update of its standby copy or an earlier move may be running, and that move may complete meanwhile.
+        // An update of the volume's standby copy or an earlier move may be running, and that move may complete
+        // meanwhile.
         let _guard =
             cluster.mover.lock(&volume.spec.name, LOCK_TIMEOUT).await.map_err(|failure| {
                 ApiError::cluster(failure.reason)

@@ -1,4 +1,4 @@
-//! Keeps the list of managed folders up to date, and sets aside those that have left this host.
+//! Keeps the list of managed folders up to date, and sets aside the folders that have left this host.
 //! [`muster_logic::volumes::folders`] decides.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Source side of a legacy move: an older target requests each volume once its plan pins the data to it.
+//! Source side of a legacy move: an older target requests each volume once its plan pins the data to that target.
 
 use std::time::Duration;
 

@@ -31,13 +31,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Which host's files a command refers to, and whether hosts may be queried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PathOrigin {
-    /// Those of the host on which the command is run.
+    /// Paths of the host on which the command is run.
     Host {
         host: HostId,
         /// The project folder on that host, if known.
         folder: Option<String>,
     },
-    /// Those of any host: the command is run on another machine, or does not involve files.
+    /// Paths of any host: the command is run on another machine, or does not involve files.
     Remote,
     /// Like `Elsewhere`, but the user may not learn what is on the hosts' disks.
     Restricted,
@@ -230,7 +230,7 @@ impl Agent {
                 (copies, permit)
             };
             let (mut copies, _permit) = tokio::task::spawn_blocking(inspect).await?;
-            // Missing data must not pass for new, or another host would start over.
+            // Missing data must not pass for new data, or another host would start over.
             for name in names.iter().filter(|name| self.storage.id_of(name).is_some()) {
                 if self.storage.absence(name).await.is_ok_and(|absence| absence.is_some()) {
                     copies.insert(name.clone(), DataCopy { missing: true, ..DataCopy::default() });

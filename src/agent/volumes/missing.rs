@@ -20,7 +20,7 @@ use muster_model::{Container, ContainerState, Failure, Generation, ReplicaId, is
 use muster_storage::{Absence, Occasion, Storage};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The same in an idle cluster, while nothing is missing.
+/// Polling interval in an idle cluster, while nothing is missing.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the containers of a replica need.
@@ -42,7 +42,7 @@ pub(crate) async fn needs_of(
     found.ok_or_else(|| Failure::waiting("it may not start on this host now".to_owned()))
 }
 
-/// Like [`needs_of`], for anonymous volumes. They are disposable if the service has several replicas.
+/// Like [`needs_of`], for anonymous volumes. Such volumes are disposable if the service has several replicas.
 pub(crate) async fn anonymous_needs(
     core: &CoreHandle,
     replica: &ReplicaId,
@@ -113,8 +113,8 @@ pub(crate) async fn record_new(storage: &Storage, needs: &Needs) {
     }
 }
 
-/// Handles data that a user deleted or restored while its apps were down. Returns true if it was forgotten because of
-/// `down -v`.
+/// Handles data that a user deleted or restored while its apps were down. Returns true if the data was forgotten
+/// because of `down -v`.
 async fn handle_offline_change(
     core: &CoreHandle,
     storage: &Storage,

@@ -1,4 +1,4 @@
-//! Stores the settings of `volume protect`, measures data for its plan, and applies them to running apps.
+//! Stores the settings of `volume protect`, measures data for its plan, and applies the settings to running apps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -188,7 +188,7 @@ impl Cluster {
             .collect())
     }
 
-    /// Returns the folders with standby copies of this data, including incomplete ones.
+    /// Returns the folders with standby copies of this data, including incomplete copies.
     async fn copy_folders(&self, names: BTreeSet<&String>) -> BTreeMap<String, PathBuf> {
         let mut found = BTreeMap::new();
         for volume in self.storage.volumes().await.unwrap_or_default() {

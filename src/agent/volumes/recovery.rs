@@ -1,4 +1,4 @@
-//! Puts data that was set aside back into its volume, on whichever host that is now. The data that it replaces is set
+//! Puts data that was set aside back into its volume, on whichever host has the volume now. The replaced data is set
 //! aside in turn.
 
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl Agent {
     }
 }
 
-/// Finds the data and the volume that it belongs to. In the result, `from` has the former and `host` the latter.
+/// Finds the data and the volume that it belongs to. In the result, `from` has the data and `host` has the volume.
 fn prepare(
     all: &ClusterVolumes,
     request: &PromoteVolume,
@@ -100,7 +100,7 @@ fn prepare(
     let mut targets = named(original);
     targets.retain(|(_, view)| view.used_on.is_none() && view.needed().is_some());
     if targets.len() > 1 {
-        // Each host has its own.
+        // Each host has its own volume with this name.
         targets.retain(|(host, _)| *host == from);
     }
     let target = targets
@@ -186,7 +186,7 @@ impl Cluster {
     }
 
     /// Makes a folder the content of a volume while its services are stopped. After a crash, the volume has either its
-    /// old or its new content, and the other one is set aside.
+    /// old or its new content, and the other content is set aside.
     async fn swap(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let swap = async {
@@ -210,7 +210,8 @@ impl Cluster {
         self.while_frozen(frozen, swap).await.map_err(Failure::from)
     }
 
-    /// Waits until a container uses a volume again. Until then, other hosts may still see the old ones as running.
+    /// Waits until a container uses a volume again. Until then, other hosts may still see the old containers as
+    /// running.
     async fn await_users(&self, volume: &str) {
         let started = async {
             while self.storage.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {

@@ -26,7 +26,7 @@ use muster_swarm::{RecvStream, SendStream};
 /// Batches change events. The kernel queues 16,384 of them by default.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(25);
 
-/// One for the process, because inotify instances are scarce.
+/// One watcher for the process, because inotify instances are scarce.
 pub(super) static WATCHER: LazyLock<Option<Watcher>> = LazyLock::new(|| Watcher::new().ok());
 
 /// Collects the changes in volumes that other hosts copy, until the agent stops.
@@ -119,7 +119,8 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
     let volume = storage.volume(name).await.map_err(|error| error.sentence())?;
     let volume = volume.filter(|volume| volume.folder.is_absolute());
     let volume = volume.ok_or_else(|| "the host has no such volume".to_owned())?;
-    // Its folder may be empty unless a container uses it. The plan only knows the drivers of muster's own volumes.
+    // The volume's folder may be empty unless a container uses it. The plan only knows the drivers of muster's own
+    // volumes.
     if volume.driver != "local" || volume.options.contains_key("device") {
         let own = storage.volumes().await.map_err(|error| error.sentence())?;
         if !own.iter().any(|volume| volume.name == name) {

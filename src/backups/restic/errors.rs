@@ -15,19 +15,19 @@ const RECOVERED_MARKER: &str = " operation successful after ";
 /// Why a call of restic has failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResticError {
-    /// Its container could not run.
+    /// The container for restic could not run.
     #[error("cannot run restic: {0}")]
     NotRun(String),
     /// There is no repository at this place.
     #[error("there is no repository at this location")]
     NoRepository,
-    /// It is not the repository that the cluster uses.
+    /// The repository is not the one that the cluster uses.
     #[error("this host finds another repository at this location than the cluster has used so far")]
     OtherRepository,
-    /// It could not read all files of a volume.
+    /// restic could not read all files of a volume.
     #[error("{0}")]
     Incomplete(String),
-    /// It reported an error.
+    /// restic reported an error.
     #[error("{}", .cause.message(.reason))]
     Failed {
         /// The kind of error.
@@ -180,7 +180,7 @@ impl From<ResticError> for ApiError {
 /// A request to the repository that failed and is repeated.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RetriedRequest {
-    /// How often it has failed.
+    /// How often the request has failed.
     pub attempts: usize,
     /// The reason for the last failure.
     pub reason: String,
@@ -219,7 +219,7 @@ pub fn explain(code: i64, errors: &str) -> ResticError {
         return ResticError::NoRepository;
     }
     let lines: Vec<&str> = errors.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    // The lines after it are hints for the command line.
+    // The lines after the fatal error are hints for the command line.
     let fatal = lines.iter().enumerate().find_map(|(at, line)| Some((at, fatal(line)?)));
     let (at, reason) = match fatal {
         Some(found) => found,
@@ -228,7 +228,7 @@ pub fn explain(code: i64, errors: &str) -> ResticError {
             None => (0, format!("exited with code {code}")),
         },
     };
-    // SSH knows more about it.
+    // SSH's own message has more detail.
     let ssh = lines[..at].last().filter(|_| reason.contains("start the sftp session"));
     let reason = ssh.map_or(reason, |line| line.trim_start_matches("subprocess ssh: ").to_owned());
     match Cause::classify(&reason) {

@@ -26,12 +26,12 @@ impl InnerPath {
         Ok(Self(parts.join("/")))
     }
 
-    /// Returns it without a leading slash.
+    /// Returns the path without a leading slash.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Returns it below a folder.
+    /// Returns the path below a folder.
     pub fn below(&self, folder: &str) -> String {
         if self.0.is_empty() { folder.to_owned() } else { format!("{folder}/{}", self.0) }
     }

@@ -14,7 +14,7 @@ use muster_model::{AppName, Snapshot, WallSeconds, is_path_name};
 const OUTPUT_MAX: usize = 64 << 20;
 /// Size of the last error messages to keep in bytes.
 const ERRORS_MAX: usize = 4096;
-/// Maximum size of an error message about a file in bytes. It has the path twice.
+/// Maximum size of an error message about a file in bytes. Such a message contains the path twice.
 const LINE_MAX: usize = 64 << 10;
 /// Number of characters shown from each end of a long path.
 const PATH_END: usize = 100;
@@ -42,7 +42,7 @@ enum Skipped {
     /// restic has reported none.
     #[default]
     None,
-    /// They no longer exist.
+    /// The files no longer exist.
     Removed,
     /// At least one cannot be read. Describes the first.
     Unreadable(String),
@@ -110,9 +110,9 @@ pub struct Summary {
 /// A new snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedSnapshot {
-    /// Its id.
+    /// The snapshot's id.
     pub id: String,
-    /// Size of its files in bytes.
+    /// Size of the snapshot's files in bytes.
     pub size: u64,
     /// Number of bytes added to the repository.
     pub added: u64,

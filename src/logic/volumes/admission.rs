@@ -21,11 +21,11 @@ use muster_model::{
 pub struct Admitted {
     /// The revision, with the locations of its data and the volumes that its removal keeps.
     pub revision: SealedRevision,
-    /// Where its data is.
+    /// Where the revision's data is.
     pub located: Located,
     /// Conflicts with moves of volumes. If there are any, it must be refused.
     pub conflicts: Vec<Conflict>,
-    /// What happens to the volumes, if it removes the app with them.
+    /// What happens to the volumes, if the revision removes the app with its volumes.
     pub removal: Removal,
 }
 
@@ -119,8 +119,8 @@ fn admit_run(input: LocateInput<'_>, mut opened: Revision) -> Admitted {
     Admitted { conflicts, revision: settled.into(), located, removal: Removal::default() }
 }
 
-/// A plan that this host cannot store reaches no other one. A coordinator that got the new location without the takeover
-/// would start the services there with no data.
+/// A plan that this host cannot store reaches no other host. A coordinator that got the new location without the
+/// takeover would start the services there with no data.
 fn unstored_takeover(view: &ClusterView<'_>, located: &Located) -> Option<Conflict> {
     view.hosts.get(view.me).filter(|host| host.facts.steps_aside)?;
     let mut pending = pending_takeovers(view);
@@ -193,7 +193,7 @@ fn protected_data(view: &ClusterView<'_>, set: &DataSet) -> Option<String> {
 }
 
 /// Rejects a new mount that cannot be copied because its path is occupied on every other host. Also rejects an empty
-/// one while the set's previous host is unreachable, since `down -v` may have left the app's files there.
+/// mount while the set's previous host is unreachable, since `down -v` may have left the app's files there.
 fn occupied_path(
     view: &ClusterView<'_>,
     set: &DataSet,

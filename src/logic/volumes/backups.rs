@@ -1,6 +1,6 @@
-//! Decides which volumes of this host are backed up, which of them together, and whether services pause or stop for it.
-//! [`coverage`] says what is left out, [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`]
-//! coordinates hosts, and [`images`] selects the built images to include. Copies nothing.
+//! Decides which volumes of this host are backed up, which of them together, and whether services pause or stop for the
+//! backup. [`coverage`] says what is left out, [`rounds`] follows the schedule, [`restore`] chooses snapshots,
+//! [`together`] coordinates hosts, and [`images`] selects the built images to include. Copies nothing.
 
 mod connected;
 pub mod coverage;
@@ -39,7 +39,7 @@ pub struct Work {
     pub groups: Vec<Group>,
     /// What is not backed up, with the reason.
     pub left_out: BTreeSet<NotBackedUp>,
-    /// Data that should be backed up and cannot be, with the reason. It counts as a failure.
+    /// Data that should be backed up and cannot be, with the reason. Each entry counts as a failure.
     pub refused: Vec<(Source, String)>,
 }
 
@@ -52,7 +52,7 @@ pub struct Group {
     pub callers: Vec<Caller>,
     /// A program that writes to one of the volumes and runs to its end. The backup waits for it.
     pub busy: Option<ReplicaId>,
-    /// Replicas with volumes of their own that pause or stop for the backup, at the same time as those on other hosts.
+    /// Replicas with their own volumes that pause or stop for the backup, together with replicas on other hosts.
     pub members: BTreeSet<ReplicaId>,
 }
 
@@ -61,22 +61,22 @@ pub struct Group {
 pub struct Source {
     /// Name in Docker.
     pub name: String,
-    /// Apps that use it.
+    /// Apps that use the volume.
     pub apps: BTreeSet<AppName>,
     /// Patterns of files to leave out.
     pub exclude: BTreeSet<String>,
-    /// Whether the services that write to it are stopped while it is copied.
+    /// Whether the services that write to the volume are stopped while it is copied.
     pub stops: bool,
-    /// Whether they are paused instead.
+    /// Whether the services that write to the volume are paused instead of stopped.
     pub pauses: bool,
-    /// Names of containers that only read it, and continue to run.
+    /// Names of containers that only read the volume, and continue to run.
     pub readers: BTreeSet<String>,
-    /// Whether its current data is on the way to or from this host, so that its backup has to fail.
+    /// Whether the volume's current data is on the way to or from this host, so that the backup has to fail.
     pub in_transit: bool,
 }
 
 impl Source {
-    /// Returns true if it is copied at one moment, instead of being uploaded while it is in use.
+    /// Returns true if the volume is copied at one moment, instead of being uploaded while it is in use.
     pub fn is_captured(&self) -> bool {
         self.stops || self.pauses
     }
@@ -87,7 +87,7 @@ impl Source {
 pub struct Caller {
     /// The replica.
     pub replica: ReplicaId,
-    /// Its generation.
+    /// The replica's generation.
     pub generation: Generation,
     /// Commands before the backup.
     pub before: Vec<Hook>,
@@ -131,12 +131,12 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
 struct VolumeUse {
     apps: BTreeSet<AppName>,
     rules: VolumeRules,
-    /// What the most demanding service that writes to it needs; `None` without one.
+    /// What the most demanding writer of the volume needs; `None` if no service writes to it.
     writers: Option<Quiesce>,
     readers: BTreeSet<String>,
     busy: Option<ReplicaId>,
     members: BTreeSet<ReplicaId>,
-    /// Why it cannot be backed up, with the remedy.
+    /// Why the volume cannot be backed up, with the remedy.
     refusal: Option<String>,
 }
 
@@ -153,7 +153,7 @@ struct Finder {
     groups: Vec<BTreeSet<String>>,
     /// Volumes of single replicas by service. They belong together, too.
     per_replica: BTreeMap<(AppName, ServiceName), BTreeSet<String>>,
-    /// With the volumes that each uses.
+    /// The callers, each with the volumes that it uses.
     callers: Vec<(Caller, BTreeSet<String>)>,
     excluded: BTreeSet<NotBackedUp>,
     /// Managed paths that this host cannot use, with the reasons.
@@ -200,7 +200,7 @@ impl Finder {
         let runs = status.is_some_and(|status| {
             matches!(status.phase, Phase::Starting | Phase::Running | Phase::Stopping)
         });
-        // A user may have stopped or paused it.
+        // A user may have stopped or paused the service.
         let is_active =
             !exits && !assignment.is_over() && !plan.held.contains_key(&replica.service);
         let current = view.state.winner(&plan.app).unwrap_or(revision);
@@ -404,7 +404,7 @@ impl Finder {
             group
         });
         let mut groups: Vec<Group> = groups.collect();
-        // Hosts wait for each other, so these come first, in the same order everywhere.
+        // Hosts wait for each other, so groups that span hosts come first, in the same order everywhere.
         groups.sort_by_key(|group| {
             let first = group.members.first().map(|id| (id.app.clone(), id.service.clone()));
             (first.is_none(), first)

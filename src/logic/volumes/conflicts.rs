@@ -1,4 +1,4 @@
-//! Why the state of its data keeps a revision from being accepted, and which moves are in its way.
+//! Why the state of the data keeps a revision from being accepted, and which moves are in the revision's way.
 
 use std::collections::BTreeMap;
 
@@ -16,27 +16,27 @@ pub enum Conflict {
         /// The name.
         volume: String,
     },
-    /// It mounts a folder of which a part is elsewhere.
+    /// The revision mounts a folder of which a part is elsewhere.
     #[error("`{folder}` on host `{host}` is incomplete, because `{part}` has moved")]
     Split {
         /// The folder.
         folder: String,
-        /// The path in it.
+        /// The path in the folder.
         part: String,
         /// Name of the host.
         host: String,
     },
-    /// It would end the standby copies of existing data.
+    /// The revision would end the standby copies of existing data.
     #[error("`{volume}` would lose its standby copies: {reason}")]
     Unprotected {
         /// Docker name or path.
         volume: String,
-        /// Why.
+        /// Why the copies would end.
         reason: String,
-        /// What to do about it.
+        /// What the user can do.
         hint: String,
     },
-    /// It affects a volume that is moving.
+    /// The revision affects a volume that is moving.
     #[error("volume `{volume}` is moving from host `{from}` to `{to}`")]
     Moving {
         /// Docker name of the volume.
@@ -48,7 +48,7 @@ pub enum Conflict {
         /// The command that cancels the move.
         cancel: String,
     },
-    /// It would follow a takeover that only this host knows of.
+    /// The revision would follow a takeover that only this host knows of.
     #[error(
         "this host cannot store the failover of volume `{volume}`, because its disk rejects writes"
     )]
@@ -56,13 +56,13 @@ pub enum Conflict {
         /// Docker name of the volume.
         volume: String,
     },
-    /// It moves a volume whose snapshot is being taken or restored.
+    /// The revision moves a volume whose snapshot is being taken or restored.
     #[error("volume `{volume}` cannot move during an update with `--snapshot`")]
     Snapshot {
         /// Docker name of the volume.
         volume: String,
     },
-    /// It starts an app on data whose snapshot another app may still restore.
+    /// The revision starts an app on data whose snapshot another app may still restore.
     #[error("`{volume}` is part of an update of app `{app}` with `--snapshot`")]
     SnapshotOfOtherApp {
         /// Docker name or path.
@@ -70,7 +70,7 @@ pub enum Conflict {
         /// The other app.
         app: AppName,
     },
-    /// It moves a volume from a host that no longer has the current copy.
+    /// The revision moves a volume from a host that no longer has the current copy.
     #[error("volume `{volume}` is now on host `{host}`")]
     Relocated {
         /// Docker name of the volume.
@@ -78,7 +78,7 @@ pub enum Conflict {
         /// Name of the host with the current copy.
         host: String,
     },
-    /// It moves a volume while hosts have different versions.
+    /// The revision moves a volume while hosts have different versions.
     #[error("`{volume}` cannot move while host `{host}` has an older version")]
     Unsupported {
         /// Docker name of the volume.
@@ -89,7 +89,7 @@ pub enum Conflict {
 }
 
 impl Conflict {
-    /// Returns what to do about it.
+    /// Returns how to resolve the conflict.
     pub fn hint(&self) -> String {
         match self {
             Self::Moving { cancel, .. } => {

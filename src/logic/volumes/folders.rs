@@ -31,7 +31,8 @@ pub struct Work {
     /// Paths that running apps use on another host, which has them. A host that was removed and has joined again still
     /// lists them.
     pub elsewhere: BTreeSet<String>,
-    /// Paths that have left this host, with the name of their current one, and a takeover that it has yet to record.
+    /// Paths that have left this host, with the name of their current host, and a takeover that this host has yet to
+    /// record.
     pub moved: BTreeMap<String, (String, Option<Takeover>)>,
     /// Paths that no app manages, and whether they have ever changed hosts. Includes copies.
     pub unused: BTreeMap<String, bool>,
@@ -98,7 +99,7 @@ pub fn host_of<'a>(revision: &'a Revision, plan: &'a Plan, path: &str) -> &'a Ho
     plan.pins.get(path).unwrap_or(&revision.origin.host)
 }
 
-/// Returns the managed folders that the services of a revision mount. It may also list those of other apps.
+/// Returns the managed folders that the services of a revision mount. The revision may also list folders of other apps.
 pub fn mounted(revision: &Revision) -> BTreeSet<&String> {
     let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
     mounts.filter_map(|mount| revision.mounted_folder(&mount.source)).collect()
@@ -161,8 +162,8 @@ fn is_managed(view: &ClusterView<'_>, name: &str) -> bool {
     winners.any(|winner| winner.manages_data() && winner.data.managed.contains_key(name))
 }
 
-/// Returns true if an anonymous volume has reached a host before its replica. If it stopped being managed now, that
-/// host would set it aside, and the replica would start without it.
+/// Returns true if an anonymous volume has reached a host before its replica. If the volume stopped being managed now,
+/// that host would set it aside, and the replica would start without it.
 pub(super) fn awaits_replica(view: &ClusterView<'_>, name: &str) -> bool {
     let home = view
         .volume_host(name)

@@ -48,7 +48,7 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
         found = is_later.then_some(Handover::Done(at)).or(found);
         next = recipient(view, volume, at);
     }
-    // The records form a cycle until the newest one arrives.
+    // The records form a cycle until the newest record arrives.
     next.map(Handover::Pending).or(found)
 }
 
@@ -216,7 +216,7 @@ pub(crate) fn has_left(view: &ClusterView<'_>, volume: &str, host: &HostId) -> b
         })
 }
 
-/// Returns true if a host may have lost any volume to another one, or is receiving one.
+/// Returns true if a host may have lost any volume to another host, or is receiving a volume.
 pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
     let mut volumes = view.hosts.get(host).into_iter().flat_map(|host| &host.facts.volumes);
     let mut taken_over = view.plans.values().flat_map(|plan| plan.takeovers.keys());

@@ -22,11 +22,11 @@ pub type Users = BTreeMap<AppName, u64>;
 /// How replicas use a volume or path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Need {
-    /// Their apps. Empty if only `muster run` mounts it, which does not make it data to look after.
+    /// The replicas' apps. Empty if only `muster run` mounts the data, which then needs no looking after.
     pub users: Users,
-    /// Whether one of them can write to it.
+    /// Whether one of the replicas can write to the data.
     pub writes: bool,
-    /// Whether one of them should be running, because no user has stopped it.
+    /// Whether one of the replicas should be running, because no user has stopped it.
     pub is_active: bool,
 }
 
@@ -57,7 +57,7 @@ pub fn needs(view: &ClusterView<'_>, assignment: &Assignment) -> BTreeMap<String
     all
 }
 
-/// Returns the same for all replicas of this host.
+/// Returns the data that the replicas of this host need.
 pub fn local_needs(view: &ClusterView<'_>) -> BTreeMap<String, Need> {
     let mut all = BTreeMap::new();
     let assignments = view.plans.values().flat_map(|plan| &plan.assignments);
@@ -103,8 +103,8 @@ fn has_driver(revision: &Revision, name: &str) -> bool {
     revision.volumes.values().any(|spec| spec.name == name && skip_reason(spec).is_some())
 }
 
-/// Returns the anonymous volumes of a single replica that are managed or missing. Only its start can tell which of the
-/// others its image still declares.
+/// Returns the anonymous volumes of a single replica that are managed or missing. Which other volumes the image still
+/// declares is only known when the replica starts.
 fn anonymous_volumes<'a>(
     view: &ClusterView<'a>,
     Assignment { replica, host, .. }: &Assignment,
@@ -150,8 +150,8 @@ pub fn has_given_up(view: &ClusterView<'_>, host: &HostId, group: &Group) -> boo
     report.is_some_and(|own| group.volumes.keys().all(|name| own.given_up.contains(name)))
 }
 
-/// Returns true if all apps that used some data have been removed with `down -v` since. They count as new, so the user
-/// may have deleted a path or an external volume to start over.
+/// Returns true if all apps that used some data have been removed with `down -v` since. Such apps count as new, so the
+/// user may have deleted a path or an external volume to start over.
 pub fn is_released(view: &ClusterView<'_>, users: &Users) -> bool {
     all_have_later_revision(view, users, |one| one.intent == Intent::RemoveWithVolumes)
 }

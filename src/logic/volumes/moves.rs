@@ -39,7 +39,7 @@ pub fn incoming(name: &str) -> String {
     format!("{name}{INCOMING_SUFFIX}")
 }
 
-/// Returns the volume for which one with this name would receive a copy.
+/// Returns the destination volume, given the name of the temporary volume that receives its copy.
 pub fn destination(name: &str) -> Option<&str> {
     name.strip_suffix(INCOMING_SUFFIX)
 }
@@ -57,14 +57,14 @@ pub struct Move {
     pub from: HostId,
     /// The new host.
     pub to: HostId,
-    /// The services and jobs that mount it.
+    /// The services and jobs that mount the volume.
     pub services: BTreeSet<ServiceName>,
-    /// The number of the replica, if the volume belongs to a single one.
+    /// The number of the replica, if the volume belongs to a single replica.
     pub replica: Option<u32>,
 }
 
-/// Makes a revision order the move of a volume and of everything that shares a service with it. With the same host for
-/// both, it cancels a move. `sealed` is the same revision.
+/// Makes a revision order the move of a volume and of everything that shares a service with it. If source and target
+/// are the same host, the order cancels a move. `sealed` is the same revision.
 pub fn order(
     revision: &mut Revision,
     sealed: &SealedRevision,
@@ -158,7 +158,7 @@ fn movable(revision: &Revision, name: String) -> Option<(String, VolumeSpec)> {
 }
 
 impl Move {
-    /// Returns the command that cancels it.
+    /// Returns the command that cancels the move.
     pub fn cancel_command(&self, view: &ClusterView<'_>) -> String {
         format!("muster volume mv {} {}", self.spec.name, view.host_name(&self.from))
     }
@@ -173,8 +173,8 @@ pub(super) fn requested<'r>(view: &ClusterView<'_>, revision: &'r Revision) -> O
         .then_some(name)
 }
 
-/// Removes the locations that a submitted revision has only because it is a copy of a stored one. Their data may have
-/// moved on since.
+/// Removes the locations that a submitted revision has only because it is a copy of a stored revision. The data may
+/// have moved on since.
 pub fn drop_inherited_locations(
     view: &ClusterView<'_>,
     sealed: &SealedRevision,

@@ -1,9 +1,9 @@
-//! Decides which folders and anonymous volumes muster treats like named volumes, what has to stay together across
-//! apps, and which rules for standby copies apply.
+//! Decides which folders and anonymous volumes muster treats like named volumes, what has to stay together across apps,
+//! and which rules for standby copies apply.
 //!
 //! The result is written into each revision ([`Survey::annotate`]), so plans and hosts only follow revisions. If apps
-//! share data, each of them lists all of it. One is the leader, which plans moves and takeovers; the others follow the
-//! handovers. The data of an app that is `down` stays part of what it shares.
+//! share data, each of them lists all of it. One app is the leader, which plans moves and takeovers; the others follow
+//! the handovers. The data of an app that is `down` stays part of what it shares.
 
 pub mod change;
 mod down;
@@ -58,7 +58,7 @@ pub struct Proposal<'a> {
     pub settings: Option<&'a Protection>,
     /// A new revision of an app.
     pub revision: Option<&'a SealedRevision>,
-    /// What hosts have found at its paths.
+    /// What hosts have found at the proposal's paths.
     pub found: Option<&'a BTreeMap<HostId, DataCopies>>,
     /// Data that is about to move.
     pub moving: Option<&'a str>,
@@ -179,7 +179,7 @@ impl Survey {
     /// Returns true if the current revision of an app agrees with this survey.
     pub fn is_applied(&self, view: &ClusterView<'_>, app: &AppName) -> bool {
         view.state.winner(app).is_none_or(|winner| {
-            // A released version would repeat a follower's completed move after the leader's next one.
+            // A released version would repeat a follower's completed move after the leader's next move.
             let follows = winner.data.managed.values().any(|data| data.leader.is_some());
             self.annotated(winner) == **winner && (!follows || moves::ordered(winner).is_empty())
         })
@@ -210,7 +210,8 @@ impl Survey {
 
 /// Returns the revisions that have to be submitted again, because their data or its rules have changed.
 pub fn outdated<'a>(view: &ClusterView<'a>) -> Vec<&'a SealedRevision> {
-    // On the smaller side of a partition, a new revision could win over one that a user submits on the other.
+    // On the smaller side of a partition, a new revision could win over a revision that a user submits on the other
+    // side.
     let n_alive = view.hosts.values().filter(|host| host.liveness == Liveness::Alive).count();
     if 2 * n_alive <= view.hosts.len() || outdated_host(view).is_some() {
         return Vec::new();

@@ -30,9 +30,9 @@ pub struct Removal {
     pub external: BTreeSet<String>,
     /// Standby copies that stay because they also protect another app.
     pub copies: BTreeSet<String>,
-    /// Volumes that stay because they stand in for a folder, with its path. Docker Compose keeps folders too.
+    /// Volumes that stay because they stand in for a folder, with the folder's path. Docker Compose keeps folders too.
     pub folders: BTreeMap<String, String>,
-    /// The project folder on a laptop that these came from.
+    /// The project folder on a laptop that those volumes came from.
     pub project_folder: Option<String>,
 }
 
@@ -40,7 +40,7 @@ impl Removal {
     /// Decides for the current state of an app.
     pub fn of(view: &ClusterView<'_>, app: &AppName) -> Self {
         let Some(last) = last_run(view, app) else {
-            // A repeated command must not widen the first one.
+            // A repeated command must not widen the first removal.
             let kept =
                 view.state.winner(app).into_iter().flat_map(|revision| revision.volumes.values());
             let mut removal = Self::default();
@@ -62,7 +62,7 @@ impl Removal {
             let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
             own.extend(mounted(view, revision).into_iter().filter(|name| !theirs.contains(name)));
         }
-        // Hosts may have folders that no stored revision mounts any more. Those of a rehearsal are clones.
+        // Hosts may have folders that no stored revision mounts any more. The folders of a rehearsal are clones.
         let existing = view.hosts.values().flat_map(|host| &host.facts.volumes);
         let existing = existing.filter(|name| name.starts_with(&format!("{app}_")));
         let folders = own.iter().chain(existing).filter(|_| !last.is_rehearsal());
@@ -87,7 +87,7 @@ impl Removal {
         }
     }
 
-    /// Returns the `volumes` of the revision that removes the app: those that stay, marked as external.
+    /// Returns the `volumes` of the revision that removes the app: the volumes that stay, marked as external.
     pub fn kept(&self) -> BTreeMap<String, VolumeSpec> {
         let spec = |name: &String| {
             let folder = self.folders.get(name);
@@ -103,7 +103,8 @@ impl Removal {
     }
 }
 
-/// Returns the volumes with standby copies that an app shares with another one. Each has the label of only one of them.
+/// Returns the volumes with standby copies that an app shares with another app. Each volume has the label of only one
+/// of the apps.
 fn shared_copies(view: &ClusterView<'_>, app: &AppName) -> BTreeSet<String> {
     let others = view.state.apps().filter(|other| *other != app);
     let others: Vec<_> = others.filter_map(|other| last_run(view, other)).collect();

@@ -17,7 +17,7 @@ use muster_model::{
     ReplicaId, Replicas, Revision, SealedRevision, TemplateValues, clean_path,
 };
 
-/// Most members of a cluster with fast takeovers. In a larger one, probing a majority takes too long.
+/// Most members of a cluster with fast takeovers. In a larger cluster, probing a majority takes too long.
 pub(crate) const FAST_MEMBERS_MAX: usize = 9;
 /// A kernel that answered this recently counts as up: two intervals between tests of a dead host.
 const KERNEL_ALIVE_WINDOW: Duration = Duration::from_secs(3);
@@ -25,9 +25,9 @@ const KERNEL_ALIVE_WINDOW: Duration = Duration::from_secs(3);
 /// A replica that has to be the only writer of data on a file server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SingleWriter {
-    /// The path or volume. The first one, if there are several.
+    /// The path or volume. If there are several, the first.
     pub data: String,
-    /// Whether it could run on another host: neither local data nor a constraint ties it to one.
+    /// Whether the replica could run on another host: neither local data nor a constraint pins it.
     pub is_movable: bool,
 }
 
@@ -90,7 +90,7 @@ fn writable_shares(revision: &Revision, pod: &Deployment, index: u32) -> BTreeSe
     pod.mounts().filter(|mount| !mount.read_only).filter_map(|mount| one(&mount.source)).collect()
 }
 
-/// Returns the path on the host behind a bind mount, or behind a volume that is bound to one.
+/// Returns the path on the host behind a bind mount, or behind a volume that is bound to a path.
 pub(crate) fn host_path(
     revision: &Revision,
     source: &MountSource,
@@ -149,7 +149,8 @@ pub fn other_writer<'a>(
     others.filter(holds).find(|host| !has_stopped(view, host, replica))
 }
 
-/// Returns the single writers that may still run on a host and would start elsewhere without it, each with its data.
+/// Returns the single writers that may still run on a host and would start elsewhere without that host, each with its
+/// data.
 pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, String)> {
     let assignments = view.plans.values().flat_map(|plan| &plan.assignments);
     let on_host =
@@ -177,8 +178,8 @@ pub fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Durati
     if !(MEMBERS_MIN..=MEMBERS_MAX).contains(&voters.len()) {
         return time_until_expired(view, host);
     }
-    // A voter counts once this host has been in contact with it for as long. Until then, the lost host may have
-    // reached that voter while this one was cut off.
+    // A voter counts once this host has been in contact with it for as long. Until then, the lost host may have reached
+    // that voter while this host was cut off.
     let mut present: Vec<_> = voters.iter().filter_map(|voter| view.present_for(voter)).collect();
     present.sort_unstable_by(|a, b| b.cmp(a));
     let present = *present.get(voters.len() / 2)?;
@@ -213,8 +214,8 @@ pub fn takeover_delay(view: &ClusterView<'_>, host: &HostId) -> Duration {
     if is_fast { FAST_TAKEOVER_DELAY } else { TAKEOVER_DELAY }
 }
 
-/// Returns true if a group may fail over by itself. Its host has to know this: the rules may have changed since it was
-/// cut off.
+/// Returns true if a group may fail over by itself. The group's host has to know this, because the rules may have
+/// changed since that host was cut off.
 pub fn fails_over(view: &ClusterView<'_>, group: &Group, host: &HostId) -> bool {
     group.rules.auto
         && current_report(view.state, host).is_none_or(|own| match &own.fenced {

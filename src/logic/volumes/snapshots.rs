@@ -69,7 +69,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// Returns what to do about it.
+    /// Returns a hint for the user.
     pub fn hint(&self) -> String {
         match self {
             Self::NotRunning(_) => "start its previous version first; a plain `up` of the new one protects nothing".to_owned(),
@@ -147,8 +147,8 @@ pub fn order(
     Ok((!data.is_empty()).then_some(SnapshotOrder::Take(DataSnapshot { at, revision, data })))
 }
 
-/// Refuses new revisions until the version of an update with a snapshot is ready, also after `down`. They would cancel
-/// the automatic rollback as a side effect. Users can still roll back, or take the app down.
+/// Refuses new revisions until the version of an update with a snapshot is ready, also after `down`. New revisions
+/// would cancel the automatic rollback as a side effect. Users can still roll back, or take the app down.
 pub fn check_change(view: &ClusterView<'_>, next: &Revision) -> Result<(), SnapshotError> {
     let found = view.plans.get(&next.app).zip(last_run(view, &next.app));
     let Some((plan, current)) = found.filter(|_| next.intent == Intent::Run) else { return Ok(()) };
@@ -293,7 +293,7 @@ pub fn is_on_trial(view: &ClusterView<'_>, names: impl IntoIterator<Item: AsRef<
 pub struct Rollback<'a> {
     /// The revision to submit again.
     pub to: &'a SealedRevision,
-    /// Its command.
+    /// The command that is recorded for the revision.
     pub command: String,
     /// The snapshot to restore, unless writes could be lost.
     pub snapshot: Option<SnapshotRequest>,
@@ -330,7 +330,7 @@ pub struct Task {
     pub at: WallSeconds,
     /// The volumes and folders on this host.
     pub data: BTreeSet<String>,
-    /// Whether an earlier agent has begun it.
+    /// Whether an earlier agent has begun the task.
     pub is_resumed: bool,
 }
 
@@ -366,7 +366,7 @@ fn report_of<'a>(
     view.state.standbys_of(host)?.snapshots.get(app)
 }
 
-/// Returns the result of the current stage on a host, or `None` until it has one.
+/// Returns the result of the current stage on a host, or `None` until there is a result.
 pub(crate) fn result_of<'a>(
     view: &ClusterView<'a>,
     host: &HostId,
@@ -377,7 +377,7 @@ pub(crate) fn result_of<'a>(
     match report.stage.cmp(&progress.stage) {
         std::cmp::Ordering::Less => None,
         std::cmp::Ordering::Equal => Some(report.result.as_ref()?.as_ref().copied()),
-        // It has followed the plan of another coordinator.
+        // The host has followed the plan of another coordinator.
         std::cmp::Ordering::Greater => Some(Ok(())),
     }
 }

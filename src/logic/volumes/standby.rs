@@ -25,14 +25,15 @@ use muster_model::{
     is_within, stable_hash,
 };
 
-/// Longest silence of a host before a copy takes over by itself. Its services stop writing earlier.
+/// Longest silence of a host before a copy takes over by itself. The host's services stop writing earlier.
 pub const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
 /// Suffix for the name of the Docker volume that holds a copy.
 pub const SUFFIX: &str = ".standby";
-/// Fewest members of a cluster in which a copy takes over by itself. In a smaller one, no majority is left after a
+/// Fewest members of a cluster in which a copy takes over by itself. In a smaller cluster, no majority is left after a
 /// failure.
 pub const MEMBERS_MIN: usize = 3;
-/// Most members of such a cluster. In a larger one, a host probes each of the others too rarely.
+/// Most members of a cluster in which a copy takes over by itself. In a larger cluster, a host probes each other host
+/// too rarely.
 pub const MEMBERS_MAX: usize = 100;
 
 /// Volumes that are copied together, because services use all of them or they belong to one app.
@@ -42,11 +43,11 @@ pub struct Group {
     pub app: AppName,
     /// The volumes: Docker name and key in the Compose file.
     pub volumes: BTreeMap<String, String>,
-    /// The services and jobs that use them.
+    /// The services and jobs that use the volumes.
     pub services: BTreeSet<ServiceName>,
-    /// How they are copied.
+    /// How the volumes are copied.
     pub rules: StandbyRules,
-    /// The app that has them copied and plans their takeover, if that is another one.
+    /// The app that has the volumes copied and plans their takeover, if that is another app.
     pub leader: Option<AppName>,
     /// The volume or path after which the copy is named.
     pub(crate) anchor: String,
@@ -60,12 +61,12 @@ pub struct NoCopies {
     pub volume: String,
     /// The reason.
     pub reason: String,
-    /// What to do about it.
+    /// What the user can do.
     pub hint: String,
 }
 
 impl Group {
-    /// Returns the name of the copy: that of one of its volumes, or one that is derived from one of its paths.
+    /// Returns the name of the copy: the name of one of the group's volumes, or a name derived from one of its paths.
     pub fn copy_name(&self) -> String {
         let Some((_, last)) = self.anchor.rsplit_once('/') else { return self.anchor.clone() };
         let last: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
@@ -112,7 +113,7 @@ impl Group {
         self.volumes.keys().next().map_or("", String::as_str)
     }
 
-    /// Returns true for one of its volumes, and for a path in one of its folders.
+    /// Returns true for a volume of the group, and for a path in one of the group's folders.
     pub fn contains(&self, name: &str) -> bool {
         self.volumes.keys().any(|volume| is_within(name, volume))
     }
@@ -152,8 +153,8 @@ impl Group {
         (!self.volumes.keys().any(|name| has_left(view, name, pinned))).then(|| pinned.clone())
     }
 
-    /// Returns true if the volumes can continue from a copy. It may date from when they were copied with more data,
-    /// provided that no running app uses that.
+    /// Returns true if the volumes can continue from a copy. The copy may date from when they were copied together with
+    /// other data, provided that no running app uses the other data.
     fn is_covered_by(&self, view: &ClusterView<'_>, name: &str, copy: &StandbyCopy) -> bool {
         if copy.volumes.iter().eq(self.volumes.keys()) {
             return name == self.copy_name();
@@ -163,7 +164,7 @@ impl Group {
         self.volumes.keys().all(|name| copy.volumes.contains(name)) && !rest.any(is_used)
     }
 
-    /// Returns true if the cluster has the hosts for an automatic takeover from this one.
+    /// Returns true if the cluster has the hosts for an automatic takeover from this host.
     pub fn can_fail_over(
         &self,
         view: &ClusterView<'_>,
@@ -311,7 +312,7 @@ pub fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bo
         })
 }
 
-/// Returns the groups to which a replica can write, by its own revision and by that of the plan.
+/// Returns the groups to which a replica can write, by its own revision and by the plan's revision.
 pub fn written_groups(
     view: &ClusterView<'_>,
     assignment: &Assignment,
@@ -351,7 +352,7 @@ pub fn successor<'a>(
     let copies = copies.filter(|(_, name, copy)| {
         copy.from == *from && copy.number == number && group.is_covered_by(view, name, copy)
     });
-    // While its app was down, another one may have kept writing to a part of it, and has had a copy of its own.
+    // While the group's app was down, another app may have kept writing to part of the data, with a copy of its own.
     let is_outdated = |name: &String, copy: &StandbyCopy| {
         let mut all = view.state.standbys().flat_map(|(_, report)| &report.copies);
         all.any(|(other_name, other)| {
@@ -363,13 +364,14 @@ pub fn successor<'a>(
     };
     let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
     let copies = copies.map(|(host, _, copy)| (host, copy));
-    // A failed disk ends a session, and with it all updates. So that log reaches further than copies of about its age.
+    // A failed disk ends a session, and with it all updates. So a copy with a log reaches further than other copies of
+    // about the same age.
     let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
     let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
     copies.max_by_key(|(host, copy)| (sync::in_sync(view, host, copy).len(), reach(copy), *host))
 }
 
-/// Returns the host with a volume that has continued from a copy, by the latest plan that knows of this.
+/// Returns the host on which a volume has continued from a copy, according to the latest plan with that takeover.
 pub(crate) fn takeover_host<'a>(
     view: &ClusterView<'a>,
     app: &AppName,

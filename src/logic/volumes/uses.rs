@@ -17,11 +17,11 @@ use muster_model::{
 /// How apps use a volume.
 #[derive(Debug, Clone, Default)]
 pub struct VolumeUsers {
-    /// Apps that need it.
+    /// Apps that need the volume.
     pub apps: BTreeSet<AppName>,
-    /// The host with the copy that they use.
+    /// The host with the copy that the apps use.
     pub host: Option<HostId>,
-    /// Whether it belongs to a replica that its service no longer has.
+    /// Whether the volume belongs to a replica that its service no longer has.
     pub is_orphaned: bool,
     /// Whether the copy on this host may have data that exists nowhere else, although apps do not use it.
     pub is_at_risk: bool,
@@ -91,7 +91,8 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         if !owners.is_empty() {
             users.apps = owners.into_iter().map(|owner| owner.app.clone()).collect();
         }
-        // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
+        // Unless the volume was handed over, a second copy may be the newer one, as on a removed host that has joined
+        // again.
         let is_elsewhere = users.host.as_ref().is_some_and(|host| host != view.me);
         users.is_at_risk |= is_elsewhere && !moved.contains_key(name);
     }
@@ -160,7 +161,7 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     pinned.chain(external).collect()
 }
 
-/// Returns true if the services that use some data cannot start over without a host until `up` has chosen another one.
+/// Returns true if the services that use some data cannot start over without a host until `up` has chosen another host.
 /// Only `up` can create paths, or find external volumes.
 pub fn needs_up_without(view: &ClusterView<'_>, app: &AppName, name: &str, host: &HostId) -> bool {
     let last = super::last_run(view, app).filter(|last| last.origin.host == *host);

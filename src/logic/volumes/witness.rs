@@ -37,7 +37,8 @@ pub fn label<'a>(state: &'a State, name: &str) -> Option<&'a String> {
     state.stored_info(&settings_name())?.labels.get(name)
 }
 
-/// Returns a host's report, unless an older agent has replaced the one that wrote it and ignores its newer fields.
+/// Returns a host's report, unless an older agent has replaced the agent that wrote the report, and ignores the newer
+/// fields.
 pub(super) fn current_report<'a>(state: &'a State, host: &HostId) -> Option<&'a HostStandbys> {
     let facts = state.facts_of(host).find_map(|(_, fact)| fact.as_host())?;
     state.standbys_of(host).filter(|_| facts.completes_moves)
@@ -172,7 +173,7 @@ impl Leases {
         }
     }
 
-    /// Returns the [`Lease::sync`] of this host that any takeover would read, and that of the peer.
+    /// Returns the [`Lease::sync`] of this host that any takeover would read, and the peer's.
     pub(crate) fn sync_sequences(&self) -> (u64, u64) {
         (self.sync, self.seen.as_ref().map_or(0, |(theirs, _)| theirs.sync))
     }
@@ -195,7 +196,7 @@ impl Leases {
         Some(WitnessReport { id: id.clone(), peer: peer.clone(), problem })
     }
 
-    /// Returns the volumes that were taken over from the peer, unless the witness would tell it so.
+    /// Returns the volumes that were taken over from the peer, unless the witness would tell the peer so.
     pub(crate) fn unannounced<'a>(&self, state: &'a State, peer: &'a HostId) -> Vec<&'a String> {
         let told = self.last.as_ref().map(|last| &last.lease.takeovers);
         let new = unacknowledged(state, peer).filter(|(volume, takeover)| {

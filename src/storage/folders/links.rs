@@ -1,8 +1,8 @@
-//! Symbolic links at managed paths: those of users, which lead to the files, and the marker that takes the place of a
-//! folder that has moved away. All functions block.
+//! Symbolic links at managed paths: the links of users, which lead to the files, and the marker that takes the place of
+//! a folder that has moved away. All functions block.
 //!
-//! The marker is a dangling link that names the new host. Nothing can be created through it, so neither Docker nor a person
-//! can start over there by accident.
+//! The marker is a dangling link that names the new host. Nothing can be created through it, so neither Docker nor a
+//! person can start over there by accident.
 
 use std::fs;
 use std::io;
@@ -34,7 +34,7 @@ pub(super) fn follow(path: &str) -> io::Result<String> {
     Err(Errno::LOOP.into())
 }
 
-/// Resolves the links in those parents of a path that exist.
+/// Resolves the links in the parents of a path that exist.
 pub(super) fn resolve_parents(path: &str) -> io::Result<String> {
     for (end, _) in path.rmatch_indices('/').filter(|(end, _)| *end > 0) {
         if let Some(parent) = if_exists(fs::canonicalize(&path[..end]))? {

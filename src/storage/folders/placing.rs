@@ -62,7 +62,7 @@ impl Folders {
         self.swaps.check(resolve_parents(&self.location(path)?)?.as_ref())
     }
 
-    /// Returns the real paths if one of them is a mount point, with that one first.
+    /// Returns the real paths if one of them is a mount point, with the mount point first.
     fn with_mount_point(&self, one: &Path, other: &Path) -> io::Result<Option<(PathBuf, PathBuf)>> {
         let real = |path: &Path| resolve_parents(&path.to_string_lossy()).map(PathBuf::from);
         for (mount, other) in [(one, other), (other, one)] {

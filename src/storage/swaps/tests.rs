@@ -1,4 +1,4 @@
-//! Swaps of plain folders, which take the same steps as those of mount points.
+//! Swaps of plain folders, which take the same steps as swaps of mount points.
 
 use tempfile::TempDir;
 

@@ -12,7 +12,7 @@ use crate::record::{Findings, Listing};
 pub(super) struct Replacement {
     /// These paths are replaced, with everything below them.
     roots: Vec<PathBuf>,
-    /// Number of files that take their place.
+    /// Number of files that take the place of the replaced files.
     n_files: u64,
 }
 
@@ -25,7 +25,7 @@ impl Replacement {
         Self { roots, n_files: findings.n_files }
     }
 
-    /// Returns true if it leaves the copy with fewer than half of its files.
+    /// Returns true if the replacement leaves the copy with fewer than half of its files.
     pub(super) fn empties(&self, copy: &File) -> io::Result<bool> {
         let replaced = self.roots.iter().map(|path| count_files(copy, path, u64::MAX));
         let n_lost = replaced.sum::<io::Result<u64>>()?.saturating_sub(self.n_files);

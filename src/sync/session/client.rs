@@ -14,13 +14,13 @@ use crate::record::{Findings, Listing};
 use crate::watch::Cursor;
 use crate::wire::{self, invalid};
 
-/// The time between two full scans is this multiple of the duration of one, within the bounds below. They find what the
-/// watcher cannot see, and damage to the copy.
+/// The time between two full scans is this multiple of the duration of a scan, within the bounds below. Full scans find
+/// what the watcher cannot see, and damage to the copy.
 const SCAN_INTERVAL_FACTOR: u32 = 1000;
 const SCAN_INTERVAL_MIN: Duration = Duration::from_secs(600);
 const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// How far a copy has followed its original. Start over with a new one if anything else changes the copy.
+/// How far a copy has followed its original. Start over with a new position if anything else changes the copy.
 #[derive(Debug, Clone, Default)]
 pub struct Position {
     copy: PathBuf,
@@ -35,7 +35,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns the position of a copy about which nothing is known. Its folder must exist.
+    /// Returns the position of a copy about which nothing is known. The copy's folder must exist.
     pub fn new(copy: PathBuf) -> Self {
         Self { copy, ..Self::default() }
     }

@@ -161,7 +161,7 @@ fn writes_without_events_are_found() {
     let outside = bench.root.path().join("outside");
     fs::hard_link(bench.at("many/2"), &outside).unwrap();
     bench.settle();
-    // The comparison has opened all files. This drops the closed ones again.
+    // The comparison has opened all files. Another pass drops the closed files again.
     let forget = |bench: &mut Fixture| bench.run(|| (), || ()).unwrap();
     forget(&mut bench);
     let mut late = map(bench.at("many/3"));

@@ -1,8 +1,8 @@
 //! The change log of one folder or file.
 //!
-//! inotify misses writes through mapped memory, asynchronous I/O and other names of a file. All of them change its
-//! ctime, and all need a file that is open or has several names. So each checkpoint polls the ctime of such files, and
-//! in a small tree that of all files.
+//! inotify misses writes through mapped memory, asynchronous I/O and other names of a file. All such writes change the
+//! file's ctime, and all need a file that is open or has several names. So each checkpoint polls the ctime of such
+//! files, and in a small tree the ctime of all files.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, Metadata};
@@ -144,7 +144,7 @@ impl Tree {
     fn read_log(&mut self, reader: &str, since: Option<Cursor>) -> Option<Selection> {
         let since = since.filter(|since| since.tree == self.id && since.epoch >= self.floor);
         if self.log.len() > PATHS_MAX {
-            // One of them may be gone.
+            // One of the readers may be gone.
             self.readers.clear();
         }
         self.readers.insert(reader.to_owned(), since.map_or(self.epoch, |since| since.epoch));
@@ -158,7 +158,7 @@ impl Tree {
         Some(selection)
     }
 
-    /// Returns the reported changes, and those that polling finds.
+    /// Returns the reported changes, and the changes that polling finds.
     fn find_changes(
         &mut self,
         root: &File,
@@ -168,7 +168,7 @@ impl Tree {
         let Inbox { mut changed, opened, closed, is_all_opened } = inbox;
         let mut paths = std::mem::take(&mut self.polled);
         paths.extend(opened);
-        // These were open without being polled.
+        // These files were open without being polled.
         changed.extend(closed.difference(&paths).map(|path| (path.clone(), Extent::Entry)));
         paths.extend(changed.iter().map(|(path, _)| path.clone()));
         let subtrees = changed.iter().filter(|(_, extent)| *extent == Extent::Subtree);

@@ -24,20 +24,20 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an idle host is expected to begin its part of a backup.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long services stay paused for those on other hosts.
+/// How long services stay paused for services on other hosts.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polling interval once services may be paused.
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(15);
 
-/// The hosts that capture volumes at the same moment as this one.
+/// The hosts that capture volumes at the same moment as this host.
 ///
-/// Replicas with volumes of their own must all take part. The hosts of an app only try to, since a backup from another
-/// moment is better than none.
+/// Replicas with volumes of their own must all take part. The hosts of an app only try to take part, since a backup
+/// from another moment is better than none.
 pub(super) struct Barrier<'m> {
     cluster: &'m Cluster,
-    /// What the hosts report steps for. Without hosts, it is a service, and they are those of its replicas.
+    /// What the hosts report steps for. A subject without hosts is a service, and stands for the hosts of its replicas.
     subjects: Vec<Subject>,
-    /// Whether the others have gone on without this host, or it without them.
+    /// Whether the other hosts have gone on without this host, or this host without them.
     is_missed: AtomicBool,
 }
 
@@ -68,7 +68,7 @@ impl<'m> Barrier<'m> {
         self.subjects.iter().any(|(_, _, hosts)| hosts.is_none())
     }
 
-    /// Returns true if this host's moment is not that of the others.
+    /// Returns true if this host has captured its data at another moment than the other hosts.
     pub(super) fn is_missed(&self) -> bool {
         self.is_missed.load(Ordering::Relaxed) && !self.subjects.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Copies volumes to temporary ones as they are at one moment. Most is copied while services run. They are paused or
-//! stopped only for the last changes.
+//! Copies volumes to temporary volumes as they are at one moment. Most data is copied while services run. Services are
+//! paused or stopped only for the last changes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ const PAUSE_ATTEMPTS: usize = 2;
 /// Polling interval for the first health check of a service.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A volume, its folder, and that of its copy.
+/// A volume, its folder, and the folder of its copy.
 type Pair<'s> = (&'s Source, (PathBuf, PathBuf));
 
 fn folders(pairs: &[Pair<'_>]) -> Vec<(PathBuf, PathBuf)> {
@@ -105,7 +105,7 @@ impl Cluster {
         changes.catch_up().await?;
         barrier.reach(Step::Ready).await?;
         let moment = async {
-            // Hosts that arrive late must not lengthen the pause of the others.
+            // Hosts that arrive late must not lengthen the pause on other hosts.
             changes.catch_up().await?;
             barrier.await_pause().await?;
             let capture = async {
@@ -145,7 +145,7 @@ impl Cluster {
                 storage.verify(&source.name).await?;
                 let users =
                     storage.volume_users(&source.name).await.map_err(|error| error.sentence())?;
-                // It may already have been starting when its service was to stop.
+                // A container may already have been starting when its service was to stop.
                 if let Some(user) = users.difference(&source.readers).next() {
                     return Err(format!("container `{user}` was started during the copy"));
                 }

@@ -17,7 +17,7 @@ const PASSES_MAX: usize = 5;
 
 type State = (Session<UnixStream, UnixStream>, Journal);
 
-/// The changes that some copies lack. They only change in [`Changes::apply`].
+/// The changes that some copies lack. The copies only change in [`Changes::apply`].
 pub(super) struct Changes {
     /// `None` after a step was cancelled or has failed.
     state: Option<State>,

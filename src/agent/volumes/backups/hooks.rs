@@ -17,7 +17,7 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time to wait for a program that writes to a volume and runs to its end.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Polling interval for these.
+/// Polling interval for both waits.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {

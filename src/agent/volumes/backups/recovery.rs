@@ -148,7 +148,7 @@ impl Agent {
             }
             self.note_progress(cluster, &catalog, failed).await?;
         }
-        // Last, so that a frequent schedule does not hold up the restore.
+        // The policy is restored last, so that a frequent schedule does not hold up the restore.
         if let Some(policy) = policy {
             result.settings.extend(self.restore_policy(cluster, policy, request.dry_run).await?);
         }

@@ -41,7 +41,7 @@ const RESTORE_PATH: &str = "/restored";
 const FORGET_MAX: usize = 500;
 /// The host name in snapshots that belong to no host.
 const ANY_HOST: &str = "cluster";
-/// Name of the only file in such a snapshot.
+/// Name of the only file in a snapshot that belongs to no host.
 const DEFINITION_FILE: &str = "muster.json";
 
 /// The repository.
@@ -86,7 +86,7 @@ impl<'r> Restic<'r> {
         let keys = self.cache().join(NEW_KNOWN_HOSTS);
         let is_unknown = self.settings.is_sftp() && self.settings.known_hosts.is_none();
         if is_unknown {
-            // Fails if there are none of an earlier server.
+            // Fails if no keys of an earlier server are left.
             let _ = tokio::fs::remove_file(&keys).await;
         }
         match self.open().await {
@@ -108,7 +108,7 @@ impl<'r> Restic<'r> {
         self.identify(&Invocation::quick(&READ_CONFIG)).await.map(drop)
     }
 
-    /// Lets all hosts expect the repository that this one finds, unless they know theirs.
+    /// Makes all hosts expect the repository that this host finds, unless they already know which one to expect.
     pub(super) async fn remember(&self) -> Result<(), ApiError> {
         if self.known_id().await.is_none() {
             let id = self.identify(&Invocation::quick(&READ_CONFIG)).await?;
@@ -126,7 +126,7 @@ impl<'r> Restic<'r> {
         (known.address == self.settings.shown_repository()).then_some(known.id)
     }
 
-    /// Returns the id of the repository, and fails if the cluster knows another one.
+    /// Returns the id of the repository, and fails if the cluster knows a different id.
     async fn identify(&self, call: &Invocation) -> Result<Option<String>, ResticError> {
         let id = output::repository_id(&self.run(call).await?);
         match self.known_id().await {
@@ -171,11 +171,11 @@ impl<'r> Restic<'r> {
         call.activity = Some(format!("uploading volume `{name}`"));
         let output = self.run_to_end(&call).await?;
         let saved = Summary::parse(&output.stdout).ok_or_else(|| output.error())?;
-        // Files can disappear from a volume that is in use. The snapshot has all others.
+        // Files can disappear from a volume that is in use. The snapshot has all other files.
         if output.code == 0 || output.only_lacks_removed_files() && copied.is_none() {
             return Ok(saved);
         }
-        // A restore would choose the incomplete snapshot, and it would displace a complete one.
+        // A restore would choose the incomplete snapshot, which would also displace a complete snapshot.
         let mut forget = Invocation::new(&["forget", &saved.id]);
         forget.activity = Some(format!("removing the incomplete backup of volume `{name}`"));
         let reason = output.error().to_string();
@@ -216,8 +216,8 @@ impl<'r> Restic<'r> {
         to: &str,
         option: Option<String>,
     ) -> Result<(), ResticError> {
-        // The lock of an interrupted restore would block the cleanup for half an hour. Without a lock, a cleanup
-        // can at worst make this fail.
+        // The lock of an interrupted restore would block the cleanup for half an hour. Without a lock, a cleanup can at
+        // worst make the restore fail.
         let mut call = Invocation::new(&[
             "restore",
             "--no-lock",

@@ -192,7 +192,7 @@ impl Agent {
             let new = TempVolume::create(storage, name).await?;
             let free = space_of(&new.folder).map(|space| space.free);
             if let Err(error) = restic.restore(snapshot, &new.name, false).await {
-                // Sparse files may fit nevertheless, so this is only known afterwards.
+                // Sparse files may fit despite their size, so a lack of space is only reported after a failure.
                 return Err(match snapshot.size.zip(free).filter(|(size, free)| size > free) {
                     Some((size, free)) => {
                         let (size, free) = (size / 1_000_000, free / 1_000_000);
@@ -262,7 +262,7 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
     }
     let one = |(name, (key, snapshot)): (&String, &(String, Snapshot))| {
         let spec = plan.and_then(|plan| spec_here(&view, (revision, plan), (key, name)));
-        // Its container has never run, so nothing has created it.
+        // The volume's container has never run, so nothing has created the volume.
         let is_anonymous = order.awaited_by.is_some() && anonymous_service(key).is_some();
         let spec = spec.or_else(|| {
             is_anonymous.then(|| VolumeSpec { name: name.clone(), ..VolumeSpec::default() })

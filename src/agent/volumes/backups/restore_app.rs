@@ -22,7 +22,7 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Agent {
-    /// Carries out a plan unless it has problems. Without the `command` that asks for it, only checks it.
+    /// Carries out a plan unless it has problems. Without a `command`, only checks the plan.
     pub(super) async fn restore_app(
         &self,
         cluster: &Cluster,
@@ -121,7 +121,7 @@ impl Agent {
         let mut placed = None;
         if !plan.parts.is_empty() {
             let mut held = on_hold(&revision);
-            // Nothing else would create them.
+            // Nothing else would create these volumes.
             let restored = held
                 .volumes
                 .iter_mut()

@@ -22,7 +22,7 @@ type Outcome = Result<(WallSeconds, SavedSnapshot), String>;
 
 impl Agent {
     /// Backs up the volumes of this host, or only those of some apps. Failures are part of the result. If the
-    /// repository does not respond, a scheduled backup waits for it longer.
+    /// repository does not respond, a scheduled backup waits longer.
     pub(crate) async fn back_up_local(
         &self,
         cluster: &Cluster,
@@ -54,7 +54,7 @@ impl Agent {
             )
         };
         let (mut found, images, definitions, spread) = cluster.core.on_snapshot(query).await?;
-        // Hosts wait for each other, so all of them take the same order.
+        // Hosts wait for each other, so all of them use the same order.
         found.groups.sort_by_cached_key(|group| {
             let first =
                 captured_apps(group).into_iter().find(|app| spread.contains_key(*app)).cloned();
@@ -66,14 +66,14 @@ impl Agent {
             drop_uncreated(&self.storage, group).await;
         }
         let has_volumes = found.groups.iter().any(|group| !group.volumes.is_empty());
-        // Before any service stops.
+        // Opens the repository before any service stops.
         let opened = match is_scheduled {
             _ if !has_volumes && images.is_empty() && definitions.is_empty() => Ok(()),
             true => restic.await_open().await,
             false => restic.open().await,
         };
         let mut opened = opened.map_err(|error| error.to_string());
-        // For repositories that an older version has set.
+        // An older version did not record the id of the repository that it set.
         if opened.is_ok() && !definitions.is_empty() {
             opened = restic.remember().await.map_err(|error| error.message);
         }
@@ -87,7 +87,7 @@ impl Agent {
                 Err(reason) => all_failed(&group.volumes, reason).collect(),
             };
             if !barrier.is_strict() {
-                // They must not wait for a host that has failed early.
+                // The other hosts must not wait for a host that has failed early.
                 barrier.leave(true).await;
             }
             let now = cluster.core.now().wall;
@@ -144,7 +144,7 @@ impl Agent {
 async fn drop_uncreated(storage: &Storage, group: &mut Group) {
     let mut kept = Vec::new();
     for source in std::mem::take(&mut group.volumes) {
-        // After an error, the backup fails with its reason.
+        // After an error, the backup fails with the error as the reason.
         let is_new = matches!(storage.volume(&source.name).await, Ok(None))
             && storage.verify(&source.name).await.is_ok();
         if source.in_transit || !is_new {
@@ -252,11 +252,11 @@ impl Agent {
                 Err(reason)
             }
         };
-        // They clean up, so they also run after a failure.
+        // The `after` hooks clean up, so they also run after a failure.
         let result = cluster.run_hooks(&group.callers, |caller| &caller.after, "after").await;
         match copy {
             Ok((at, copies)) => {
-                // A restore then knows that this is not the moment of the app's other data.
+                // A restore then knows that this copy is from another moment than the app's other data.
                 let apart =
                     barrier.is_missed().then(|| restic.for_run(Some(WallSeconds(at.0 + 1))));
                 let restic = apart.as_ref().unwrap_or(restic);

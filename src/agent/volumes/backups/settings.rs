@@ -1,4 +1,4 @@
-//! Stores the repository of the backups with its credentials. Only agents can read them.
+//! Stores the repository of the backups with its credentials. Only agents can read the credentials.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl Agent {
         let before = cluster.core.query(|core| read(core.state())).await?;
         let mut settings = next_settings(before, request)?;
         let keys = Restic::with_settings(self, cluster, settings.clone()).prepare().await?;
-        // All hosts expect the server that this one has found.
+        // All hosts expect the server that this host has found.
         settings.known_hosts = settings.known_hosts.or(keys);
         self.write_backup_settings(cluster, &settings).await?;
         Restic::with_settings(self, cluster, settings.clone()).remember().await?;
@@ -159,7 +159,7 @@ fn next_settings(
     } = request;
     // Never send credentials to another repository.
     let before = before.filter(|before| before.shown_repository() == shown_repository(&repository));
-    // The address may have a new password for the server, or none, as it is shown.
+    // The address may have a new password for the server, or may be in the displayed form, which has no password.
     let repository = match &before {
         Some(before) if before.shown_repository() == repository => before.repository.clone(),
         Some(_) | None => repository,

@@ -1,4 +1,4 @@
-//! Copies folders on one host, and keeps services away from volumes. They start again whatever happens.
+//! Copies folders on one host, and keeps services away from volumes. The services start again whatever happens.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -38,7 +38,8 @@ impl Cluster {
     }
 }
 
-/// Describes a disk that has no room for its copies. With `has_reserve`, they must not leave it almost full either.
+/// Describes a disk that has no room for its copies. With `has_reserve`, the copies must not leave it almost full
+/// either.
 pub(crate) async fn space_shortage(
     folders: Vec<(PathBuf, PathBuf)>,
     has_reserve: bool,

@@ -36,11 +36,11 @@ struct Swap {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
     volume: String,
-    /// Has the restored files before the swap, and the replaced ones after it.
+    /// Has the restored files before the swap, and the replaced files afterwards.
     temporary: String,
     /// Inode of the folder with the restored files, which shows where they are after a crash.
     inode: u64,
-    /// Whether it is a single file in the temporary folder.
+    /// Whether the entry is a single file in the temporary folder.
     #[serde(default)]
     is_file: bool,
 }
@@ -63,7 +63,7 @@ enum Outcome {
 }
 
 /// Returns the event that keeps services away from the volumes of an interrupted restore, if there is one. The core
-/// needs it before it starts any container.
+/// needs the event before starting any container.
 pub(crate) fn interrupted(data_dir: &Path) -> Option<Event> {
     let swap = read(data_dir).inspect_err(|error| tracing::error!(%error, "cannot read {FILE}"));
     let volumes = swap.ok()??.volumes.into_iter();
@@ -80,7 +80,7 @@ fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
 
 /// Callers hold `Backups::lock`.
 impl Agent {
-    /// Replaces the content of frozen volumes with that of their temporary ones.
+    /// Replaces the content of frozen volumes with the content of their temporary volumes.
     ///
     /// # Errors
     ///
@@ -109,7 +109,7 @@ impl Agent {
             write_private(&file.with_extension("new"), &file, &serde_json::to_vec(&listed)?)
         };
         if let Err(error) = blocking(write).await {
-            // It may exist nevertheless.
+            // The file may exist despite the error.
             let _ = self.end_swap().await;
             return Err(format!("cannot write {FILE}: {error}"));
         }
@@ -165,7 +165,7 @@ impl Agent {
             let moved =
                 set_folder_aside(&self.storage, (volume, found.folder), Reason::Restored, swap.at);
             moved.await.map_err(|failure| failure.reason)?;
-            // It may have held a snapshot, and must not pass for that.
+            // The temporary volume may have held a snapshot, and must not pass for one.
             self.storage.remove_volume(temporary).await.map_err(|error| error.sentence())?;
         }
         self.end_swap().await
@@ -206,7 +206,7 @@ impl Agent {
                 self.storage.adopt(volume).await.map_err(|error| error.sentence())?;
             }
         } else {
-            // Otherwise, the next agent would swap them after all.
+            // Otherwise, the next agent would swap the volumes after all.
             self.end_swap().await?;
         }
         Ok(outcome)
@@ -239,7 +239,8 @@ impl Agent {
     }
 }
 
-/// Exchanges the folders that still have their previous files. If one fails, puts the previous files back in all.
+/// Exchanges the folders that still have their previous files. If an exchange fails, puts the previous files back in
+/// all folders.
 fn exchange_all(folders: &Folders, pairs: &[Pair]) -> io::Result<Outcome> {
     let (mut mounted, mut plain) = (Vec::new(), Vec::new());
     for pair in pairs {
@@ -296,7 +297,7 @@ mod tests {
         super::exchange_all(storage.folders(), pairs)
     }
 
-    /// Returns two volumes with old data, and their temporary ones with new data.
+    /// Returns two volumes with old data, and their temporary volumes with new data.
     fn pairs(root: &Path) -> [Pair; 2] {
         ["a", "b"].map(|name| {
             let [volume, temporary] = ["old", "new"].map(|data| {
@@ -323,7 +324,7 @@ mod tests {
             for pair in &pairs {
                 assert_eq!([data(&pair.volume), data(&pair.temporary)], ["new", "old"]);
             }
-            // The first one was set aside.
+            // The first temporary folder was set aside.
             std::fs::remove_dir_all(&pairs[0].temporary).unwrap();
             assert_eq!(exchange_all(&pairs).unwrap(), Outcome::Done);
             assert_eq!(pairs.map(|pair| data(&pair.volume)), ["new", "new"]);

@@ -84,7 +84,7 @@ impl Agent {
         let Some((schedule, is_new, at, cleanup)) = cluster.core.query(query).await? else {
             return self.run_due_tests(cluster, false).await;
         };
-        // First, so that frequent backups do not prevent it.
+        // The cleanup comes first, so that frequent backups do not prevent it.
         if let Some(round) = cleanup {
             self.remove_old_backups(cluster, round).await?;
         }

@@ -47,7 +47,7 @@ impl Agent {
         result
     }
 
-    /// Lets all hosts test their last backups of some apps, or of all if there are none.
+    /// Lets all hosts test their last backups of some apps, or of all apps if none is given.
     pub(super) async fn test_all(
         &self,
         cluster: &Cluster,
@@ -101,7 +101,7 @@ impl Agent {
         self.run_tests(cluster, cluster.core.query(due).await?.unwrap_or_default()).await.map(drop)
     }
 
-    /// Tests the last backups under these names in this host's report, and adds the results to it.
+    /// Tests the last backups under these names in this host's report, and adds the results to the report.
     async fn run_tests(
         &self,
         cluster: &Cluster,
@@ -149,7 +149,7 @@ impl Agent {
 }
 
 impl Cluster {
-    /// Restores a snapshot, and compares the files with it. Without room for them, only reads it.
+    /// Restores a snapshot, and compares the files with it. Without room for the files, only reads the snapshot.
     async fn test_snapshot(
         &self,
         restic: &Restic<'_>,

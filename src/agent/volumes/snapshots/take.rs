@@ -29,7 +29,7 @@ struct Partial<'c> {
     /// The folder of the original, unless it does not exist yet.
     from: Option<PathBuf>,
     to: PathBuf,
-    /// Keeps it from expiring.
+    /// Keeps the copy from expiring.
     _guard: CopyGuard<'c>,
 }
 
@@ -59,7 +59,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the incomplete copy of each volume and folder, and creates those that are missing.
+    /// Returns the incomplete copy of each volume and folder, and creates missing copies.
     async fn partial_copies<'c>(
         &'c self,
         names: &'c BTreeSet<String>,
@@ -75,7 +75,7 @@ impl Cluster {
                 }
                 None => None,
             };
-            // Under another name, so that nobody can promote it.
+            // Uses another name, so that nobody can promote a partial copy.
             let stem = format!("{original}.partial");
             let known = all
                 .iter()
@@ -92,7 +92,8 @@ impl Cluster {
         Ok(copies)
     }
 
-    /// Waits until the containers that write to frozen data have stopped. One that muster does not manage never does.
+    /// Waits until the containers that write to frozen data have stopped. A container that muster does not manage never
+    /// stops.
     async fn await_writers(&self, names: &BTreeSet<String>) -> Result<(), String> {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while let Some(name) = self.writers(names).await?.first() {
@@ -121,7 +122,7 @@ impl Cluster {
     /// Moves the content of a complete copy to the name that it has in the snapshot.
     async fn seal(&self, copy: &Partial<'_>, at: WallSeconds) -> Result<(), Failure> {
         let (storage, name) = (&self.storage, copy_name(copy.original, at));
-        // An earlier attempt may have left one, and the data has not changed since.
+        // An earlier attempt may have left a snapshot, and the data has not changed since.
         let earlier = aside::list(storage).await?;
         if earlier.iter().any(|one| one.reason == Reason::Snapshot && one.name() == name) {
             storage.remove_volume(&name).await?;

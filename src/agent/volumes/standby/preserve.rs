@@ -20,7 +20,8 @@ pub(super) fn has_started_over(volume: &str, stored: &StandbyCopy, next: &Standb
         && id(&stored.ids).zip(id(&next.ids)).is_some_and(|(before, now)| before != now)
 }
 
-/// Sets the part for a volume aside, unless it is empty or that has become routine. Returns true if it did.
+/// Sets the part for a volume aside, unless the part is empty or is set aside routinely. Returns true if the part was
+/// set aside.
 pub(super) async fn preserve(
     storage: &Storage,
     location: &CopyLocation,

@@ -25,7 +25,7 @@ use muster_views::sync::outcomes::promised;
 
 /// Maximum time until the coordinator has planned the change.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Polling interval for that.
+/// Polling interval while waiting for the plan.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {

@@ -1,5 +1,5 @@
-//! Pauses the services that write to volumes of this host while these are copied. They keep their connections,
-//! and continue whatever happens to the other host, the connection or this agent.
+//! Pauses the services that write to volumes of this host while the volumes are copied. The services keep their
+//! connections, and resume whatever happens to the other host, the connection or this agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -194,7 +194,7 @@ impl Cluster {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         let ended_at = Instant::now();
-        // The core must not see them as paused.
+        // The core must not see the services as paused.
         self.observer.observe().await;
         if let Err(reason) = self.pauses.set(BTreeSet::new()).await {
             tracing::warn!(reason, "services that were paused may be resumed again");

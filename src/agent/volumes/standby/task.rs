@@ -27,7 +27,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 struct Schedule {
     is_running: bool,
     due: Option<Instant>,
-    /// Duration of an update: the longest of the recent ones.
+    /// Duration of an update: the longest of the recent updates.
     usual: Duration,
     baseline: Option<Baseline>,
     /// Since when updates have been failing, other than because services could not be paused.
@@ -162,7 +162,7 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
     let update =
         async { (update::run(&cluster, &order, last.baseline.clone()).await, start.elapsed()) };
     let ((updated, took), ()) = tokio::join!(update, cluster.fetch_images(&order));
-    // The first one copies or compares everything.
+    // The first update copies or compares all files.
     let usual = took.min(order.every / if is_first { 4 } else { 1 }).max(last.usual * 3 / 4);
     let retry = start + order.every.min(BACKOFF_MAX);
     if let Err(error) = &updated {
@@ -188,14 +188,15 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
     (order.name, Schedule { is_running: false, due, usual, baseline, failing_since, source })
 }
 
-/// Returns the age of a copy at which an update has to start, so that it ends before that age reaches `every`. Keeps a
-/// tenth in reserve, and leaves services some rest even if updates are too slow for that.
+/// Returns the age of a copy at which an update has to start, in order to end before the age reaches `every`. Keeps a
+/// tenth in reserve, and leaves services some rest even if updates are too slow to keep up.
 fn delay(every: Duration, usual: Duration) -> Duration {
     (every - every / 10).saturating_sub(usual).max(every / 4)
 }
 
 impl Cluster {
-    /// Fetches the images that a takeover needs. One that was built from the project may only be on the other host.
+    /// Fetches the images that a takeover needs. An image that was built from the project may only be on the other
+    /// host.
     async fn fetch_images(&self, order: &Order) {
         for image in &order.images {
             if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
@@ -217,7 +218,7 @@ impl Cluster {
         for name in copies.filter_map(|volume| name_of(&volume.name)) {
             let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
             let Some(location) = CopyLocation::find(storage, name).await? else { continue };
-            // One damaged copy must not hold up the others.
+            // One damaged copy must not hold up the other copies.
             let Ok(Some(copy)) = location.complete().await.inspect_err(|error| log(error)) else {
                 continue;
             };

@@ -33,7 +33,7 @@ const ATTEMPTS: usize = 3;
 
 type Session = muster_sync::Session<SyncIoBridge<RecvStream>, SyncIoBridge<SendStream>>;
 
-/// The positions of the parts of a copy. They apply while it has this state on the disk.
+/// The positions of the parts of a copy. They apply while the copy has this state on the disk.
 pub(super) type Baseline = (StandbyCopy, Vec<Position>);
 
 /// Why an update has failed.
@@ -80,7 +80,7 @@ pub(super) async fn run(
     baseline: Option<Baseline>,
 ) -> Result<(Baseline, Instant), UpdateError> {
     let _guard = cluster.mover.try_lock(&order.name)?;
-    // A part that was set aside is missing from the next attempt, so this ends.
+    // A part that was set aside is missing from the next attempt, so the loop ends.
     loop {
         if let Some(updated) = attempt(cluster, order, baseline.as_ref()).await? {
             return Ok(updated);
@@ -288,7 +288,7 @@ impl Update<'_> {
         let PauseStatus::Since(at) = status else {
             return Err("unexpected response".to_owned().into());
         };
-        // If these fail, the other host notices the end of the stream.
+        // If the passes fail, the other host notices the end of the stream.
         self.check(Pass::Last).await?;
         let is_captured = self.session.as_ref().is_some_and(Session::is_captured);
         if !is_captured {

@@ -30,11 +30,11 @@ pub(crate) struct Cluster {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Host {
     pub(crate) ledger: Shared,
-    /// What it knows of each host. Its own entry is unused.
+    /// What this host knows of each host. Its own entry is unused.
     pub(crate) links: Vec<Link>,
     pub(crate) files: [Files; 2],
     pub(crate) disks: Disks,
-    /// Effects that have started. One that is no longer pending can go on until it is aborted.
+    /// Effects that have started. An effect that is no longer pending can go on until it is aborted.
     pub(crate) running: Vec<Running>,
     pub(crate) witness: Option<Witness>,
     pub(crate) is_dead: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Running {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Witness {
     pub(crate) stored: Votes<HostId>,
-    /// Whether it has written since it was last cut off.
+    /// Whether the host has written since it was last cut off.
     pub(crate) is_renewed: bool,
     pub(crate) round: Option<WitnessRound<HostId>>,
     pub(crate) is_cut: bool,
@@ -187,7 +187,7 @@ impl Cluster {
         true
     }
 
-    /// Passes the ledger of `about` on through the third host. It may have been replaced long ago.
+    /// Passes the ledger of `about` on through the third host. The relayed ledger may have been replaced long ago.
     pub(crate) fn relay(&mut self, me: HostId, about: HostId) -> bool {
         let Some(via) = self.third(me, about) else { return false };
         let link = &self.hosts[via].links[about];
@@ -251,7 +251,7 @@ impl Cluster {
                 };
                 Input::Fetched(effect, sequence)
             }
-            // These leave nothing half done that matters.
+            // These actions leave nothing half done that matters.
             (Action::Stop | Action::Precopy | Action::Stage | Action::Capture, _) => {
                 if !has_disk && effect.action != Action::Stop {
                     return false;

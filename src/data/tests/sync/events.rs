@@ -32,7 +32,7 @@ pub(crate) struct Scenario {
 pub(crate) enum Bug {
     /// The database's host takes itself for the only member.
     ReleasesAlone,
-    /// It only counts a majority of the current members.
+    /// The database's host only counts a majority of the current members.
     ForgetsFormerMembers,
     /// A server starts without asking `may_commit_alone`.
     StartsEarly,

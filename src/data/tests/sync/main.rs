@@ -14,7 +14,7 @@ use events::{Bug, COMPLETE, RECORDED, Scenario};
 const THREE: Scenario =
     Scenario { members: &[3], has_witness: false, n_sessions: 3, has_neighbour: false, bug: None };
 const FIVE: Scenario = Scenario { members: &[5], n_sessions: 2, ..THREE };
-/// Two hosts have joined, and a takeover may not know that.
+/// Two hosts have joined, and a takeover may not know about them.
 const GROWN: Scenario = Scenario { members: &[3, 5], n_sessions: 1, ..THREE };
 const WITNESS: Scenario = Scenario { members: &[2], has_witness: true, n_sessions: 2, ..THREE };
 

@@ -29,7 +29,7 @@ pub(crate) struct State {
     pub(crate) promised: Option<u64>,
     /// Whether the commit was confirmed without the standby, while a takeover could count on it.
     pub(crate) is_released_early: bool,
-    /// Whether it was confirmed without the standby after a session.
+    /// Whether the commit was confirmed without the standby after a session.
     pub(crate) is_released: bool,
     /// Set by a takeover that says that it is in sync.
     pub(crate) has_taken_over: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Witness {
     pub(crate) claim: bool,
     /// Whether the database's host has written its lease, and has yet to read.
     pub(crate) is_in_round: bool,
-    /// The sequence of its last round without a claim.
+    /// The sequence in the last round of the database's host that found no claim.
     pub(crate) written: u64,
     /// Whether the standby has read the lease after its claim.
     pub(crate) is_claimed: bool,

@@ -1,4 +1,4 @@
-//! Which data of an app is not in its backups, and whether a user has chosen that.
+//! Which data of an app is not in its backups, and whether a user has chosen to leave it out.
 
 use std::collections::BTreeMap;
 

@@ -13,12 +13,12 @@ use muster_model::{AppName, HostFacts, Intent, Liveness, Revision, normal_refere
 pub struct Images {
     /// The snapshot to make.
     pub source: Source,
-    /// Their references.
+    /// The image references.
     pub references: BTreeSet<String>,
 }
 
 /// Returns the name under which this host saves the images of an app, such as `shop/images-amd64`. No volume can have
-/// it.
+/// such a name.
 pub fn snapshot_name(view: &ClusterView<'_>, app: &AppName) -> String {
     let platform = view.hosts.get(view.me).map_or("", |local_host| &local_host.facts.platform);
     format!("{app}/images-{}", platform.trim_start_matches("linux/").replace('/', "-"))

@@ -15,17 +15,17 @@ use muster_model::{
 /// A volume or managed folder on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
-    /// Its key in the Compose file or in its labels, or its path.
+    /// The volume's key in the Compose file or in its labels, or the folder's path.
     pub key: String,
-    /// Its name in Docker, or its path.
+    /// The volume's name in Docker, or the folder's path.
     pub name: String,
-    /// `None` until it has one.
+    /// `None` until the data has a host.
     pub host: Option<HostId>,
     /// Whether each host has its own volume with this name.
     pub is_per_host: bool,
-    /// Whether a user has left it out of backups, or it has no files on a host's disks.
+    /// Whether a user has left the data out of backups, or it has no files on a host's disks.
     pub is_excluded: bool,
-    /// Whether a complete backup has it: it is not excluded, and it exists or may have existed.
+    /// Whether a complete backup includes the data: it is not excluded, and it exists or may have existed.
     pub is_expected: bool,
 }
 
@@ -93,7 +93,7 @@ pub(super) fn is_per_host(revision: &SealedRevision, key: &str) -> bool {
     })
 }
 
-/// Returns the volumes under a key of the Compose file: one, or that of each replica or host.
+/// Returns the volumes under a key of the Compose file: a single volume, or one for each replica or host.
 fn instances(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),

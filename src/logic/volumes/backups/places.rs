@@ -7,7 +7,7 @@ use muster_model::{
     Revision, Snapshot, WallSeconds, folder_key, folder_of_key, is_path_name, relative_to,
 };
 
-/// An app's current folders, and former ones that still have backups.
+/// An app's current folders, and former folders that still have backups.
 pub(super) struct Places<'s> {
     /// Prefix of the volumes that stand in for folders.
     prefix: String,
@@ -50,7 +50,8 @@ impl<'s> Places<'s> {
         Self { prefix, folders, former }
     }
 
-    /// Returns the name that a folder last had. Returns `None` if two that existed at the same time would match.
+    /// Returns the name that a folder last had. Returns `None` if two folders that existed at the same time would
+    /// match.
     pub(super) fn former_name(&self, name: &str) -> Option<&'s str> {
         let place = self.folders.get(name)?.as_deref()?;
         let mut matching: Vec<_> =

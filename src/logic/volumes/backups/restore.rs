@@ -24,13 +24,14 @@ const ID_DIGITS_MIN: usize = 4;
 pub struct SnapshotSelector {
     /// Only this volume, by its name in Docker or its key in the Compose file.
     pub volume: Option<String>,
-    /// Only snapshots from this host. If each host has its own volume, only the one of this host is restored.
+    /// Only snapshots from this host. If each host has its own volume, only this host's volume is restored.
     pub host: Option<String>,
     /// A snapshot by the start of its id, or else a time as the user wrote it.
     pub at: Option<String>,
-    /// The same as a time: the last snapshot until then.
+    /// `at` parsed as a time. Selects the last snapshot until then.
     pub until: Option<WallSeconds>,
-    /// Id of this cluster. Snapshots of others are only used for volumes without one of its own.
+    /// Id of this cluster. Snapshots of other clusters are only used for volumes that have no snapshot from this
+    /// cluster.
     pub cluster: String,
 }
 
@@ -41,7 +42,7 @@ pub struct Chosen {
     pub volumes: Vec<Restore>,
     /// Volumes without a matching snapshot, by Docker name. They stay as they are.
     pub without: BTreeSet<String>,
-    /// Those of them that should have one.
+    /// The volumes in `without` that should have a snapshot.
     pub lacking: BTreeSet<String>,
     /// Images that no host has any more, and the snapshot from which this host loads them.
     pub images: Option<(BTreeSet<String>, Snapshot)>,
@@ -58,7 +59,7 @@ pub struct Restore {
     pub host: HostId,
     /// The snapshot.
     pub snapshot: Snapshot,
-    /// The earlier ones that match too, oldest first.
+    /// Earlier snapshots that also match, oldest first.
     pub earlier: Vec<Snapshot>,
 }
 
@@ -170,7 +171,7 @@ pub fn choose(
     if named.is_none() && selector.at.is_some() && selector.until.is_none() {
         return Err(RestoreError::NoSnapshot { app: app() });
     }
-    // Oldest first, and those of this cluster last.
+    // Oldest first, and snapshots of this cluster last.
     let candidates = |volume: &str, host: Option<&String>| {
         let matching = snapshots.iter().filter(|snapshot| {
             let is_in_time = match named {
@@ -215,7 +216,7 @@ pub fn choose(
             continue;
         };
         earlier.retain(|other| other.at <= snapshot.at);
-        // Without a host, report it only if there is something to restore.
+        // Without a host, report the volume only if there is something to restore.
         let host = host.filter(|host| !view.state.is_removed(host));
         let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
         if view.liveness(&host) == Liveness::Dead {
@@ -249,7 +250,7 @@ pub fn spec_here(
     own.chain(revision.volumes.get(key).cloned()).chain(others).find(|spec| spec.name == name)
 }
 
-/// Returns true while a volume moves to or from this host, or its standby copy is about to take over here. That would
+/// Returns true while a volume moves to or from this host, or its standby copy is about to take over here. Either would
 /// replace restored data, or leave it behind.
 pub fn is_moving(
     view: &ClusterView<'_>,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::deprecated::volume_backup_together::*;
 use muster_model::{AppName, HostId, ServiceName, WallSeconds};
 
-/// No name of a service starts with it.
+/// No service name starts with this character.
 const RUN_PREFIX: char = '@';
 
 /// Steps that hosts have completed in the backup of a service. The app's coordinator keeps them in memory.
@@ -39,7 +39,7 @@ impl Barriers {
             steps.remove(host);
             return false;
         };
-        // The others are from an earlier backup.
+        // The other steps are from an earlier backup.
         if steps.get(host).is_some_and(|last| *last > step) {
             steps.clear();
         }
@@ -52,7 +52,7 @@ impl Barriers {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// Most files are copied, or restored beside the current ones.
+    /// Most files are copied, or restored beside the current files.
     Ready,
     /// The services are paused or stopped.
     Stopped,
@@ -83,7 +83,7 @@ impl Progress {
         if let Some(last) = self.hosts.get_mut(host) {
             *last = (*last).max(Some(step));
         }
-        // If a host fails later, the others continue, because some of them may already have done so.
+        // If a host fails later, the other hosts continue, because some of them may already have continued.
         if self.hosts.values().all(|last| *last >= Some(step)) {
             return Ok(true);
         }

@@ -1,4 +1,4 @@
-//! What a host looks for, and when it may stop expecting it.
+//! What a host looks for, and when it may stop expecting that data.
 
 use super::*;
 use crate::testing::{Cluster, app, bind, mounting, revision, volume};

@@ -12,13 +12,13 @@ pub fn unfinished(view: &ClusterView<'_>) -> Vec<Move> {
     select(view, |_| true)
 }
 
-/// Returns the moves that other changes have to wait for. Until its commit, a move from a dead host is not one of them:
-/// a failover or a new revision cancels it.
+/// Returns the moves that other changes have to wait for. Leaves out an uncommitted move from a dead host: a failover
+/// or a new revision cancels it.
 pub fn in_progress(view: &ClusterView<'_>) -> Vec<Move> {
     select(view, |source| view.liveness(source) != Liveness::Dead)
 }
 
-/// Returns all committed moves that are not complete, and the uncommitted ones whose source `counts`.
+/// Returns all committed moves that are not complete, and the uncommitted moves whose source `counts`.
 fn select(view: &ClusterView<'_>, counts: impl Fn(&HostId) -> bool) -> Vec<Move> {
     let open = records::outgoing(view).filter(|(source, set)| {
         let is_open = source.open_operation(set).is_some_and(|operation| {

@@ -36,7 +36,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// Identifies it among the tasks of a host.
+    /// Identifies the task among the tasks of a host.
     pub fn key(&self) -> (RequestId, Step) {
         (self.set.id, self.step)
     }
@@ -85,7 +85,7 @@ impl<'v> Draft<'v> {
             return;
         };
         let Some(effect) = self.effect(&set, step).cloned() else {
-            // Only a discard has no effect. One that has failed stays pending.
+            // Only a discard has no effect. A failed discard stays pending.
             return result.map_or((), |()| self.remove(&set));
         };
         let input = match (result, step) {

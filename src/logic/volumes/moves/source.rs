@@ -26,7 +26,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Cancels obsolete moves, advances active ones and closes finished ones.
+    /// Cancels obsolete moves, advances active moves and closes finished moves.
     pub(crate) fn update_outgoing(&mut self) {
         let view = self.view;
         for set in self.outgoing() {

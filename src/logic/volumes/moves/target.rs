@@ -7,7 +7,7 @@ use super::records;
 use muster_model::{RecordKey, SetMove};
 
 impl Draft<'_> {
-    /// Adds entries for new moves to this host, and drops those that are over.
+    /// Adds entries for new moves to this host, and drops the entries of finished moves.
     pub(crate) fn update_incoming(&mut self) {
         let view = self.view;
         for (source, set) in records::outgoing(view).filter(|(_, set)| set.to == *view.me) {
@@ -37,7 +37,7 @@ impl Draft<'_> {
     /// Records that the items are the current copy again, if they had ever left this host.
     pub(super) fn record_install(&mut self, set: &SetMove) {
         self.report.handed_over.retain(|name, _| !set.has(name));
-        // Earlier takeovers concern the copies that these replace.
+        // Earlier takeovers concern the copies that the new volumes replace.
         for name in set.names() {
             let number = records::last_takeover(self.view, name).min(set.takeover);
             self.report.done.extend((number > 0).then(|| (name.clone(), number)));

@@ -23,7 +23,7 @@ pub(super) fn join<'a>(
     let mut candidates = Vec::new();
     let mut next = 0;
     while let Some(partner) = units.get(next) {
-        // Most apps share nothing, and finding their units takes longer than this.
+        // Most apps share nothing, and finding their units takes longer than this check.
         let related = revisions.extract_if(.., |revision| {
             let mut names = revision.data_specs().map(|(_, spec)| &spec.name);
             names.any(|name| partner.data.keys().any(|theirs| overlap(name, theirs)))

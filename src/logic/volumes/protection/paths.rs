@@ -43,7 +43,7 @@ pub fn is_disposable(revision: &Revision, name: &str) -> bool {
     is_path_name(name) && (is_host_path(name) || is_temporary)
 }
 
-/// Sets the kind of each path, and replaces those in a managed folder with that folder.
+/// Sets the kind of each path, and replaces the paths in a managed folder with that folder.
 pub(super) fn classify(
     view: &ClusterView<'_>,
     settings: &Protection,
@@ -61,7 +61,7 @@ pub(super) fn classify(
             is_path_name(path) && choice(settings, unit.revision, path) == Some(true)
         })
         .collect();
-    // The app in whose project folder they are may be down now.
+    // The app whose project folder contains these paths may be down now.
     for unit in units.iter().filter(|unit| !unit.is_global) {
         let is_wanted = |path: &&String| choice(settings, unit.revision, path) != Some(false);
         let before = last_run(view, &unit.revision.app);

@@ -33,11 +33,11 @@ pub struct DataSet {
     pub rules: Option<StandbyRules>,
     /// Why other hosts cannot get the data.
     pub blocker: Option<Blocker>,
-    /// Whether it is copied or moved, so that revisions have to list all of it.
+    /// Whether the set is copied or moved, so that revisions have to list all of it.
     pub is_active: bool,
     pub(super) is_moving: bool,
     pub(super) has_moved: bool,
-    /// Whether it has services that share no data.
+    /// Whether the set has services that share no data.
     pub(super) is_merged: bool,
     /// The volume or path after which its copy has been named.
     pub(super) anchor: Option<String>,
@@ -62,7 +62,7 @@ pub struct Item {
 pub struct AppShare {
     /// Its app.
     pub app: AppName,
-    /// Its services.
+    /// The member's services.
     pub services: BTreeSet<ServiceName>,
     pub(super) host: Option<HostId>,
     pub(super) mounted: BTreeSet<String>,
@@ -94,7 +94,7 @@ pub enum Blocker {
 }
 
 impl Blocker {
-    /// Returns what to do about it.
+    /// Returns how to remove the blocker.
     pub fn remedy(&self) -> String {
         match self {
             Self::Undecided(path) => format!(
@@ -111,22 +111,22 @@ impl Blocker {
 }
 
 impl DataSet {
-    /// Returns the apps that use it.
+    /// Returns the apps that use the set.
     pub fn apps(&self) -> BTreeSet<&AppName> {
         self.members.iter().map(|share| &share.app).collect()
     }
 
-    /// Returns true if a service uses it.
+    /// Returns true if a service uses the set.
     pub fn has_member(&self, app: &AppName, service: &ServiceName) -> bool {
         self.members.iter().any(|share| share.app == *app && share.services.contains(service))
     }
 
-    /// Returns the paths of its services that stay behind.
+    /// Returns the paths of the set's services that stay behind.
     pub fn per_host(&self) -> BTreeSet<&String> {
         self.members.iter().flat_map(|share| &share.per_host).collect()
     }
 
-    /// Determines whether it is copied or moved.
+    /// Determines whether the set is copied or moved.
     pub(super) fn activate(
         &mut self,
         view: &ClusterView<'_>,
@@ -186,7 +186,7 @@ pub(super) fn merge<'u>(
             let other = merged.remove(index);
             let units = [other.units, draft.units].concat();
             let set = describe(view, settings, &units).expect("both sets have a running unit");
-            // The file of one service may have rules, while another one gets those of the cluster.
+            // The file of one service may have rules, while another service gets the cluster's rules.
             let rules = other.set.rules.into_iter().chain(draft.set.rules).reduce(strictest);
             let host = set.host.or(other.set.host).or(draft.set.host);
             draft = Draft { set: DataSet { rules, host, is_merged: true, ..set }, units };

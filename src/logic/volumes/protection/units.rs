@@ -20,26 +20,26 @@ pub(super) struct Unit<'a> {
     pub(super) revision: &'a SealedRevision,
     pub(super) name: &'a ServiceName,
     pub(super) services: BTreeSet<ServiceName>,
-    /// `None` if it has never run.
+    /// `None` if the unit has never run.
     pub(super) host: Option<HostId>,
-    /// Its managed volumes and folders, each with its host. An interrupted move may have left them on two hosts.
+    /// The unit's managed volumes and folders, each with its host. An interrupted move may have left them on two hosts.
     pub(super) places: BTreeSet<(String, HostId)>,
     pub(super) is_global: bool,
     pub(super) has_replica_data: bool,
-    /// Whether its app is down, so that only its data counts.
+    /// Whether the unit's app is down, so that only the data counts.
     pub(super) is_down: bool,
     /// By Docker name or path.
     pub(super) data: BTreeMap<String, Kind>,
 }
 
 impl<'a> Unit<'a> {
-    /// Returns the requirements of all its services.
+    /// Returns the requirements of all the unit's services.
     pub(super) fn deployment(&self) -> Cow<'a, Deployment> {
         let job = || Cow::Borrowed(&self.revision.jobs[self.name].deployment);
         self.revision.pod(self.name).unwrap_or_else(job)
     }
 
-    /// Returns its managed folder that is or contains a path.
+    /// Returns the unit's managed folder that is or contains a path.
     pub(super) fn folder_of(&self, path: &str) -> Option<&String> {
         let folders = self.data.iter().filter(|(_, kind)| **kind == Kind::Folder);
         folders.map(|(folder, _)| folder).find(|folder| is_within(path, folder))
@@ -49,7 +49,7 @@ impl<'a> Unit<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Kind {
     Volume,
-    /// With the key in its labels.
+    /// An anonymous volume, with the key from its labels.
     Anonymous(String),
     /// A managed folder or file.
     Folder,
@@ -69,13 +69,13 @@ impl Transfers {
         Self(moves.iter().map(|one| (one.from.clone(), one.to.clone())).chain(pending).collect())
     }
 
-    /// Returns a host, and those to or from which it transfers data.
+    /// Returns a host, and the hosts to or from which it transfers data.
     pub(super) fn peers<'t>(&'t self, host: &'t HostId) -> BTreeSet<&'t HostId> {
         let own = self.0.iter().filter(|(from, to)| from == host || to == host);
         own.flat_map(|(from, to)| [from, to]).chain([host]).collect()
     }
 
-    /// Returns true if the same name means the same data to both.
+    /// Returns true if the same name means the same data to both units.
     pub(super) fn are_neighbors(&self, one: &Unit<'_>, other: &Unit<'_>) -> bool {
         let is_same = |(a, b)| {
             a == b || self.0.iter().any(|(from, to)| [(a, b), (b, a)].contains(&(from, to)))
@@ -88,7 +88,7 @@ impl Transfers {
     }
 }
 
-/// Returns the units of a revision. All paths are [`Kind::Undecided`]; those on file servers are omitted.
+/// Returns the units of a revision. All paths are [`Kind::Undecided`]; paths on file servers are omitted.
 pub(super) fn of<'a>(
     view: &ClusterView<'_>,
     revision: &'a SealedRevision,

@@ -1,4 +1,4 @@
-//! Selects the volumes and folders for a snapshot or a clone: those that the app's services can write to.
+//! Selects the volumes and folders for a snapshot or a clone: all that the app's services can write to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +76,7 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Returns data that is left out although the user has not asked for that, with the reason.
+    /// Returns data that is left out although the user has not excluded it, with the reason.
     pub fn unprotected(&self) -> Option<(&String, &'static str)> {
         let mut all = self.left_out.iter().map(|(name, reason)| (name, *reason));
         all.find(|(_, reason)| ![NOT_BACKED_UP, EXCLUDED].contains(reason))

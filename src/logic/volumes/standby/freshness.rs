@@ -25,7 +25,7 @@ pub fn automatic_successor<'a>(
 }
 
 /// Returns this host's [`HostStandbys::overdue`](muster_model::HostStandbys::overdue), and the time until another copy
-/// will be overdue. `uptime` is that of its agent.
+/// will be overdue. `uptime` is the agent's uptime.
 pub fn overdue_report(
     view: &ClusterView<'_>,
     now: WallSeconds,
@@ -36,7 +36,7 @@ pub fn overdue_report(
     let (mut report, mut waits) = (BTreeMap::new(), Vec::new());
     for (_, group) in local_groups(view) {
         let known = view.state.standbys_of(view.me).and_then(|own| own.overdue.get(group.name()));
-        // Updates wait for these on purpose.
+        // Updates are suspended on purpose while data is missing or on trial.
         let is_suspended = lacks(view, view.me, &group) || is_on_trial(view, group.volumes.keys());
         let own = copies.iter().filter(|copy| copy.volumes.contains(group.name()));
         let overdue = own.map(|copy| copy.at).filter(|at| {

@@ -10,11 +10,11 @@ use muster_model::{HostId, Liveness, Revision, WallSeconds};
 
 /// Seconds for which the copy of a dead host still counts, because the host may only restart.
 const RESTART_GRACE_SECS: u64 = 900;
-/// With more stalled hosts than this, no new one is tried: the source is probably at fault.
+/// With more stalled hosts than this, no new host is tried: the source is probably at fault.
 const STALLED_MAX: usize = 2;
 
-/// Returns the hosts that keep copies of the volumes on `from`: those that have all or part of one, then the first in
-/// rendezvous order. A host whose updates have stalled keeps trying until another one has taken its place.
+/// Returns the hosts that keep copies of the volumes on `from`: hosts that already have all or part of a copy, then the
+/// first in rendezvous order. A host whose updates have stalled keeps trying until another host has taken its place.
 pub fn keepers<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),

@@ -14,17 +14,17 @@ use muster_model::{
 /// The protection of a service whose data has `sync`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SyncState {
-    /// Its host has not looked into a running container yet.
+    /// The service's host has not looked into a running container yet.
     Unknown,
-    /// It is no PostgreSQL server.
+    /// The service is not a PostgreSQL server.
     NotPostgres,
     /// This host is about to have every commit.
     CatchingUp(HostId),
     /// This host has every confirmed commit.
     InSync(HostId),
-    /// It only has ordinary copies for now, for this reason.
+    /// The service only has ordinary copies for now, for this reason.
     Behind(String),
-    /// It only has ordinary copies until a user changes this.
+    /// The service only has ordinary copies until a user changes this.
     Declined(String),
 }
 
@@ -42,13 +42,13 @@ pub enum Recovery {
 /// A service of this host whose data has `sync`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// Id and start time of its running container.
+    /// Id and start time of the service's running container.
     pub run: Option<(String, i64)>,
-    /// Reference of its image.
+    /// Reference of the service's image.
     pub image: String,
-    /// Its mounts of copied data.
+    /// The service's mounts of copied data.
     pub mounts: Vec<CopiedMount>,
-    /// The hosts that could receive its log, best first, or why there are none.
+    /// The hosts that could receive the database's log, best first, or why there are none.
     pub standbys: Result<Vec<HostId>, SyncNote>,
 }
 
@@ -59,7 +59,7 @@ pub struct CopiedMount {
     pub target: String,
     /// The volume or folder.
     pub volume: String,
-    /// The part of it that is mounted.
+    /// The part of the volume that is mounted.
     pub path: String,
 }
 
@@ -273,7 +273,7 @@ fn standbys(
              that can run it and has all its disks",
         );
     }
-    // Such an agent would never record the end of a session.
+    // An older agent would never record the end of a session.
     if let Some(host) = view.hosts.values().find(|host| !host.facts.syncs) {
         return decline(&format!("the agent of `{}` is too old; upgrade it", host.facts.name));
     }
@@ -286,7 +286,7 @@ fn standbys(
                 .copy_on(view, host)
                 .is_some_and(|it| (&it.from, it.number) == (view.me, number))
     });
-    // One copy takes over, so all databases of the group need the same one.
+    // One copy takes over, so all databases of the group need the same standby host.
     let sessions = report(view, view.me).into_iter().flat_map(|own| own.ledger.sessions.values());
     let ours = sessions.filter(|it| it.stage.is_open() && group.contains(&it.database.volume));
     let chosen: BTreeSet<&HostId> = ours.map(|session| &session.standby).collect();

@@ -19,7 +19,7 @@ use muster_model::{
     WallSeconds, is_path_name, is_within,
 };
 
-/// Time between updates while a host shuts down. It waits for one that has its last writes.
+/// Time between updates while a host shuts down. The host waits for an update that has its last writes.
 const SHUTDOWN_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Volumes of another host to copy.
@@ -35,9 +35,9 @@ pub struct Order {
     pub leftovers: BTreeSet<String>,
     /// Images of the services that use these volumes. Only includes images available on a live host.
     pub images: BTreeSet<String>,
-    /// The host that has them.
+    /// The host that has the volumes.
     pub from: HostId,
-    /// Address of its agent.
+    /// Address of that host's agent.
     pub address: SocketAddr,
     /// Time between updates.
     pub every: Duration,
@@ -56,7 +56,7 @@ pub struct Former {
     pub spec: VolumeSpec,
     /// Number of the takeover.
     pub number: u64,
-    /// Its time.
+    /// Time of the takeover.
     pub at: WallSeconds,
 }
 
@@ -121,14 +121,14 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             let hosts = keepers(view, (revision, &group), from, now);
             let is_copied = |host: &&&HostId| group.copy_on(view, host).is_some();
             let is_mine = hosts.contains(&view.me);
-            // Until the others have a copy, an older one may be the only one.
+            // Until the other hosts have a copy, an older copy may be the only one.
             if hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
                 kept.extend(older);
             } else if !is_mine && group.stall_on(view, view.me).is_some() {
                 relieved.insert(group.copy_name());
             }
             kept.extend(is_mine.then(|| group.copy_name()));
-            // Its own old folders have to be set aside first.
+            // This host's own old folders have to be set aside first.
             let has_old = group
                 .volumes
                 .keys()
@@ -139,7 +139,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 && !is_on_trial(view, group.volumes.keys())
                 && revision.unfinished_restore().is_none()
                 && group.leader.is_none();
-            // Until its takeover is complete, that host may have stale data under the same name.
+            // Until its takeover is complete, the source may have stale data under the same name.
             let is_mine = is_mine && awaits_takeover(view, group.name(), from).is_none();
             let found = view.hosts.get(from).filter(|found| found.liveness == Liveness::Alive);
             if let Some(found) = found.filter(|found| is_mine && found.facts.standbys) {
@@ -157,11 +157,11 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         };
         for (volume, takeover) in plan.takeovers.iter().filter(is_new) {
             if takeover.host == *view.me {
-                // The service starts with it in a moment.
+                // The service starts with the copy in a moment.
                 let copies = own.copies.iter().filter(|(_, copy)| copy.volumes.contains(volume));
                 kept.extend(copies.map(|(name, _)| name.clone()));
             }
-            // If the new copy has been removed, this one counts again.
+            // If the new copy has been removed, the old copy counts again.
             let is_former = takeover.supersedes(view.me)
                 && plan.pins.get(volume) != Some(view.me)
                 && handover(view, volume, view.me).is_some();
@@ -194,7 +194,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     }
     let is_unneeded = |name: &&String| {
         let StandbyCopy { volumes, from, .. } = &own.copies[*name];
-        // `down -v` has left it for another app, which has since been removed with its volumes too.
+        // `down -v` has left the copy for another app, which has since been removed with its volumes too.
         let is_abandoned = own.spared.contains_key(&format!("{name}{SUFFIX}"))
             && view.liveness(from) == Liveness::Alive;
         !kept.contains(*name)
@@ -239,7 +239,7 @@ pub fn incoming_takeover<'a>(
 ///
 /// # Errors
 ///
-/// If this host no longer has one of them.
+/// If this host no longer has one of the copies.
 pub fn continues<'n>(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
@@ -257,7 +257,7 @@ pub fn continues<'n>(
         }
         let number = takeover.number;
         let copies = own.into_iter().flat_map(|own| &own.copies);
-        // An older copy of other volumes may have this one, too.
+        // An older copy of other volumes may also contain this volume.
         let copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
         let (copy, info) = copies
             .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)

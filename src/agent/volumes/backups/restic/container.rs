@@ -40,13 +40,13 @@ pub(super) struct Invocation {
     pub(super) read_only: bool,
     /// Size of the volume to back up, which decides restic's memory settings.
     pub(super) usage: DiskUsage,
-    /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
+    /// Whether a user is waiting, so that the call must fail quickly if the server does not respond.
     pub(super) fail_fast: bool,
     /// Describes the call to users. Only set by callers that hold `Backups::lock`.
     pub(super) activity: Option<String>,
-    /// Its standard input.
+    /// Standard input for restic.
     pub(super) input: Option<String>,
-    /// Whether its standard output is thrown away.
+    /// Whether to discard restic's standard output.
     pub(super) discards_output: bool,
 }
 
@@ -84,14 +84,14 @@ impl Restic<'_> {
             }
             let listed = self.run_once(&Invocation::new(&["list", "locks", "--no-lock"])).await?;
             if listed.code == 0 && locks.are_stale(&listed.stdout, Instant::now()) {
-                // Of these, it removes only those that are at least half an hour old.
+                // `unlock` only removes locks that are at least half an hour old.
                 self.run_once(&Invocation::new(&["unlock"])).await?;
             }
             sleep(LOCK_RETRY_DELAY).await;
         }
     }
 
-    /// Passes on the output of a call as it is. Stops when nobody takes it any more.
+    /// Passes on the output of a call unchanged. Stops when the receiver is gone.
     pub(super) async fn stream<E>(
         &self,
         call: &Invocation,
@@ -211,8 +211,8 @@ impl Restic<'_> {
         let environment = environment.iter().chain(restic_memory::variables(call.usage));
         ContainerSpec {
             image: settings.image.clone(),
-            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees
-            // none.
+            // restic treats a lock with its own host name as stale if it cannot see the process, and a container sees
+            // no other processes.
             hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
             entrypoint: Some(to_strings(&["/bin/sh", "-c", &script, "restic"])),
             command: Some(call.arguments.clone()),
@@ -225,7 +225,7 @@ impl Restic<'_> {
             health: Some(HealthSpec { test: Some(to_strings(&["NONE"])), ..HealthSpec::default() }),
             stdin_open: true,
             stdin_once: true,
-            // It reaches the repository like the host itself, and reads files of any owner.
+            // restic reaches the repository like the host itself, and reads files of any owner.
             network_mode: Some("host".to_owned()),
             userns: Some("host".to_owned()),
             security_opt: to_strings(&["label=disable"]),

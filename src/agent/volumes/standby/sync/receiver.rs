@@ -29,9 +29,9 @@ pub(super) const TOOL: Tool = Tool { app: "muster.sync", name: "wal" };
 
 /// Where the container has the folder of the log.
 const FOLDER: &str = "/muster-wal";
-/// Size of a log at which its copy is updated early. That bounds the disk space, and the time for a replay.
+/// Size of a log at which its copy is updated early. This limit bounds the disk space, and the time for a replay.
 const LONG_LOG: u64 = 512 << 20;
-/// Least time between such updates.
+/// Least time between early updates.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_secs(20);
 /// Maximum number of bytes of an error message.
 const MESSAGE_MAX: usize = 300;
@@ -55,7 +55,8 @@ pub(super) async fn run(cluster: &Cluster, from: &HostId, id: u64) {
     }
     let Some(folder) = log else { return };
     lock(&cluster.sync.active).remove(&folder);
-    // The next update deletes the log, but needs room for that. While its host is down, the log may be all there is.
+    // The next update deletes the log, but needs room for that. While the database's host is down, the log may be all
+    // there is.
     let host = from.clone();
     let is_alive = cluster.core.query(move |core| core.view().liveness(&host) == Liveness::Alive);
     if is_alive.await == Ok(true) {
@@ -84,7 +85,8 @@ async fn receive(
 ) -> Result<(), String> {
     let SyncSession { id, stage, database, .. } = &order.session;
     if *stage != SyncStage::Connecting {
-        // The connection is gone, so its host ends the session. If that has failed as well, the log is complete.
+        // The connection is gone, so the database's host ends the session. If that host has failed as well, the log is
+        // complete.
         end.await;
         return Ok(());
     }
@@ -197,7 +199,7 @@ async fn refusal(container: &mut ToolContainer<'_>) -> Option<String> {
     first.contains("FATAL").then(|| first.to_owned())
 }
 
-/// Returns a container that can do nothing but write to one folder. Its image may be a member's, and declares
+/// Returns a container that can do nothing but write to one folder. The image may be a member's, and declares
 /// `volumes`, which Docker would create.
 fn spec(session: &SyncSession, folder: &Path, volumes: BTreeSet<String>) -> ContainerSpec {
     let strings = |word: &str| vec![word.to_owned()];

@@ -14,14 +14,14 @@ use tokio_util::task::AbortOnDropHandle;
 use super::shared::Link;
 use crate::cluster::Cluster;
 
-/// Silence of a receiver after which its session ends. It reports every second.
+/// How long a receiver may be silent before its session ends. Receivers report every second.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// Size of the buffer for the log.
 const LOG_BUFFER: usize = 128 << 10;
 /// Size of the buffer for confirmations.
 const REPLY_BUFFER: usize = 4096;
 
-/// Connects a server. Returns true if it ends the connection, and false if the receiver does or falls silent.
+/// Connects a server. Returns true if the server ends the connection, and false if the receiver does or falls silent.
 pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link) -> bool {
     let (mut send, mut receive) = link;
     let relay = run(cluster, async move {
@@ -44,7 +44,7 @@ pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link
     relay.await.unwrap_or(true)
 }
 
-/// Connects a receiver, until either side ends that.
+/// Connects a receiver, until either side ends the connection.
 pub(super) async fn for_receiver(
     cluster: &Cluster,
     socket: UnixStream,
@@ -58,7 +58,7 @@ pub(super) async fn for_receiver(
     relay.await.map(drop)
 }
 
-/// Runs a relay until it ends, or this is dropped.
+/// Runs a relay until it ends, or this future is dropped.
 async fn run<T: Send + 'static>(
     cluster: &Cluster,
     relay: impl Future<Output = io::Result<T>> + Send + 'static,

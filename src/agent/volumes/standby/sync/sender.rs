@@ -84,7 +84,7 @@ async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: b
     let examined = match described {
         Ok(server) => examine(&container, server, candidate).await,
         Err(ScriptError::NoServer) if is_other || !is_new => Err(SyncNote::NotPostgres),
-        // It is not known yet what this is.
+        // It is not known yet whether the container runs PostgreSQL.
         Err(ScriptError::NoServer | ScriptError::NotRun(_)) if is_new => return true,
         Err(error) => Err(error.into()),
     };
@@ -194,7 +194,7 @@ fn stage(core: &Core, name: &str, id: u64) -> Option<SyncStage> {
     core.sync()?.ledger.stage(name, id)
 }
 
-/// Makes commits wait, and reports that. Returns once they may not.
+/// Makes commits wait for the standby, and reports that they do. Returns once they may no longer wait.
 async fn hold(
     container: &Container<'_>,
     (name, id): (&str, u64),
@@ -251,7 +251,7 @@ fn review(server: Server, id: u64) -> Result<(), SyncNote> {
     }
 }
 
-/// Ends a session, and releases the commits once other hosts have recorded that.
+/// Ends a session, and releases the commits once other hosts have recorded the end.
 async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: SyncNote) {
     let (core, id, key) = (&cluster.core, session.id, name.to_owned());
     tracing::info!(database = name, session = id, ?note, "ending synchronous replication");

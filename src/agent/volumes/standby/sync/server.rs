@@ -30,7 +30,7 @@ pub(super) struct Container<'c> {
 pub(super) enum ScriptError {
     NoServer,
     NotReady,
-    /// Docker has not run it, for example because the container is paused.
+    /// Docker has not run the script, for example because the container is paused.
     NotRun(String),
     Failed(String),
 }
@@ -50,7 +50,7 @@ impl From<ScriptError> for SyncNote {
 }
 
 impl Container<'_> {
-    /// Returns the owner of the data directory, or `None` if the image is not built on the official one.
+    /// Returns the owner of the data directory, or `None` if the image is not built on the official PostgreSQL image.
     pub(super) async fn owner(&self) -> Result<Option<String>, ScriptError> {
         let marker = self.cluster.engine.path_stat(&self.id, MARKER).await;
         if marker.map_err(|error| ScriptError::NotRun(error.sentence()))?.is_none() {
@@ -85,7 +85,7 @@ impl Container<'_> {
         }
     }
 
-    /// Returns the volume with the data directory of a server, and its path in there.
+    /// Returns the volume with the data directory of a server, and its path in that volume.
     pub(super) async fn locate(
         &self,
         server: &Server,

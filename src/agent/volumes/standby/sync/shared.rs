@@ -52,7 +52,7 @@ impl Replication {
         }
     }
 
-    /// Passes a stream to the session that expects it from this host. Closes any other.
+    /// Passes a stream to the session that expects it from this host. Closes any other stream.
     pub(crate) fn accept(&self, from: HostId, session: u64, link: Link) {
         if let Some(awaited) = lock(&self.awaited).remove(&(from, session)) {
             // The session may just have ended.

@@ -15,7 +15,7 @@ use muster_logic::core::Core;
 use muster_logic::volumes::standby::sync::{candidates, incoming};
 use muster_model::{HostId, WallSeconds};
 
-/// A task: for a database of this host, or for a session of another one.
+/// A task: for a database of this host, or for a session of another host.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Task {
     Sender(String),
