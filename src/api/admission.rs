@@ -1,5 +1,5 @@
-//! Limits what one person can make an agent hold and compute at once, so that others do not wait for it. Each listener
-//! counts separately.
+//! Limits what one person can make an agent hold and compute at once, so that other clients do not have to wait. Each
+//! listener counts separately.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -12,11 +12,12 @@ use crate::{Access, ApiError, Permissions, Principal, forbidden};
 use muster_model::limits::BYTES_MAX;
 use muster_model::{ProjectRole, Role};
 
-/// Maximum size of a body that is not counted, and never waits. The number of requests bounds these.
+/// Maximum size of a body that is not counted, and never waits. The number of requests bounds the total size of such
+/// bodies.
 pub(crate) const SMALL_BODY_MAX: usize = 64 << 10;
 /// Maximum size of one person's bodies in flight: one app of the largest size.
 pub(crate) const PERSON_BYTES_MAX: usize = BYTES_MAX as usize;
-/// Maximum size of the bodies in flight of all operators, and of those of all others.
+/// Maximum size of the bodies in flight of all operators, and separately of all other clients.
 pub(crate) const TOTAL_BYTES_MAX: usize = 4 * PERSON_BYTES_MAX;
 /// Maximum number of one person's expensive requests in progress. The agent plans four apps at once.
 pub(crate) const EXPENSIVE_MAX: usize = 2;
@@ -80,7 +81,8 @@ impl Admission {
         }
     }
 
-    /// Admits a request that has passed the access check. An expensive one waits for those of the same person.
+    /// Admits a request that has passed the access check. An expensive request waits for the same person's other
+    /// expensive requests.
     pub(crate) async fn admit(
         &self,
         (principal, me): (&Principal, &Permissions),
@@ -109,7 +111,7 @@ impl Admission {
 /// What a request has been admitted with. Its share of the limits is free again when this is dropped.
 #[derive(Debug)]
 pub struct Ticket {
-    /// The semaphores for the bytes of its body, the person's own first.
+    /// The semaphores for the bytes of the request's body, the person's own first.
     budgets: Vec<Arc<Semaphore>>,
     /// Why the client has no use for a large body.
     refusal: Option<ApiError>,
@@ -117,8 +119,8 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// Returns the ticket of the request that this task handles. Work on another thread has to hold it, because it
-    /// continues when the client disconnects.
+    /// Returns the ticket of the request that this task handles. Work on another thread has to hold the ticket, because
+    /// such work continues when the client disconnects.
     pub fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Arc::clone).ok()
     }

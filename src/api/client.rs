@@ -70,11 +70,11 @@ pub enum ClientError {
     Away {
         /// Describes the connection.
         way: String,
-        /// Why.
+        /// The cause.
         detail: String,
         /// Hint for users.
         hint: Option<String>,
-        /// Whether the user can fix it.
+        /// Whether the user can fix the problem.
         is_ours: bool,
     },
     /// The agent returned an error.

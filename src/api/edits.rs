@@ -20,7 +20,7 @@ const HOST_ATTRIBUTES: [&str; 2] = ["node.hostname", "node.id"];
 ///
 /// # Errors
 ///
-/// If it was created by a newer version of muster, and this one would lose a part of it.
+/// If the revision was created by a newer version of muster, and this version would lose part of it.
 pub fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
     sealed.open().map_err(|error| {
         ApiError::user(format!("app `{}` cannot be changed from here: {error}", sealed.app))
@@ -71,7 +71,7 @@ pub fn select(revision: &Revision, services: &[String]) -> Result<BTreeSet<Servi
     Ok(names)
 }
 
-/// Adds the running services that depend on these with `restart: true`, directly or not.
+/// Adds the running services that depend on `names` with `restart: true`, directly or not.
 pub fn with_followers(revision: &Revision, names: BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
     let mut all = names;
     loop {
@@ -123,7 +123,7 @@ pub fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
     stopped.map(|replica| replica.replica.service.clone()).collect()
 }
 
-/// Stops or pauses a service. One that is already stopped does not change, but one that is still stopping can be killed.
+/// Stops or pauses a service. A stopped service does not change, but a service that is still stopping can be killed.
 pub fn hold(deployment: &mut Deployment, hold: Hold) {
     let is_changed = deployment.held.is_none_or(|before| match before.state {
         Held::Paused => true,
@@ -145,7 +145,7 @@ pub fn start(deployment: &mut Deployment, is_manually_stopped: bool) -> bool {
     was_held || is_manually_stopped
 }
 
-/// Places all services and jobs on a host, except for those that the file places on another one.
+/// Places all services and jobs on a host, except for those that the file places on another host.
 pub fn pin_to(host: &str, revision: &mut Revision) {
     let jobs = revision.jobs.values_mut().map(|job| &mut job.deployment);
     for deployment in revision.deployments.values_mut().chain(jobs) {

@@ -69,6 +69,6 @@ pub use self::volumes::*;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Named")]
 pub struct NameRequest {
-    /// Its name.
+    /// The name.
     pub name: String,
 }

@@ -76,7 +76,7 @@ impl FakeBackend {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Returns its state.
+    /// Returns the backend's state.
     pub fn state(&self) -> MutexGuard<'_, FakeState> {
         self.state.lock().expect("no test panics while it holds the state")
     }

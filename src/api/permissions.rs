@@ -1,5 +1,5 @@
 //! What a client may do in each project. [`access`](super::access) looks this up for every request, so a change of a
-//! role applies to the next one.
+//! role applies to the next request.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApiError, ErrorKind};
 use muster_model::{AppName, Intent, ProjectRole, Revision, Role};
 
-/// A client with its roles. Handlers get it as an extension of the request.
+/// A client with its roles. Handlers get this as an extension of the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Me")]
 pub struct Permissions {

@@ -63,8 +63,8 @@ fn redact_container(container: &mut ContainerSpec) {
     container.hooks.pre_start.iter_mut().for_each(|step| redact_container(&mut step.container));
 }
 
-/// Returns the revision to plan for a viewer. Its secrets are discarded, and those of the current revision take their
-/// places, so the plan is the same for every guess. [`Permissions::plan_with`] does the same for variables.
+/// Returns the revision to plan for a viewer. The submitted secrets are replaced with the current revision's, so the
+/// plan is the same for every guess. [`Permissions::plan_with`] does the same for variables.
 pub(super) fn without_guesses(
     requested: &Revision,
     current: Option<&SealedRevision>,
@@ -95,7 +95,7 @@ fn restore(container: &mut ContainerSpec, known: &ContainerSpec) {
         // Only once, so that repeating a target cannot multiply the size.
         file.content = contents.remove(&file.target).cloned().unwrap_or_default();
     }
-    // It also adds the values of stored variables.
+    // The agent also adds the values of stored variables.
     let (secrets, known_secrets) = (&mut container.secret_variables, &known.secret_variables);
     for (id, value) in secrets.values.iter_mut().filter(|(id, _)| !is_stored_id(id)) {
         *value = known_secrets.values.get(id).cloned().unwrap_or_default();

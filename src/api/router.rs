@@ -53,7 +53,7 @@ async fn route_as_name(mut router: Router, mut request: Request) -> Response {
     response
 }
 
-/// Runs a request in a span. It names the route instead of the path, which may contain a token.
+/// Runs a request in a span. The span names the route instead of the path, which may contain a token.
 async fn trace(request: Request, next: Next) -> Response {
     static NEXT_ID: AtomicU64 = AtomicU64::new(1);
     let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
@@ -62,7 +62,7 @@ async fn trace(request: Request, next: Next) -> Response {
     next.run(request).instrument(span).await
 }
 
-/// Returns each path, and whether browsers may use it. Their sessions have neither a certificate nor the socket.
+/// Returns each path, and whether browsers may use it. Browser sessions have neither a certificate nor the socket.
 pub fn browser_paths() -> BTreeMap<&'static str, bool> {
     let mut paths = BTreeMap::new();
     for Route { path, access, .. } in routes() {

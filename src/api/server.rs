@@ -32,7 +32,7 @@ const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of concurrent operator requests, which are counted separately so that they cannot lock out local
 /// users.
 const OPERATOR_REQUESTS_MAX: usize = 256;
-/// Maximum number of those from one person.
+/// Maximum number of concurrent requests from one person.
 pub(crate) const PERSON_REQUESTS_MAX: usize = 128;
 /// Timeout for receiving the request headers.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl Listener {
     ///
     /// # Errors
     ///
-    /// If another agent uses it, or the system rejects it.
+    /// If another agent uses the socket, or the system rejects it.
     pub async fn bind(socket: &Path) -> Result<Self, ServeError> {
         let failed = |cause| ServeError::Listen { socket: socket.to_owned(), cause };
         if let Some(folder) = socket.parent().filter(|folder| !folder.as_os_str().is_empty()) {
@@ -124,7 +124,7 @@ impl Listener {
             };
             let (permit, accepted) = tokio::select! {
                 () = stop.cancelled() => return,
-                // Cancel-safe: dropping it releases the permit, and `accept` is cancel-safe too.
+                // Cancel-safe: dropping the future releases the permit, and `accept` is cancel-safe too.
                 accepted = next => accepted,
             };
             match accepted {
@@ -146,7 +146,7 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        // Somebody may have deleted it already. A remaining file is replaced at the next start.
+        // Somebody may have deleted the socket already. A remaining file is replaced at the next start.
         let _ = std::fs::remove_file(&self.socket);
     }
 }

@@ -20,36 +20,36 @@ pub struct Catalog {
 /// The container of a replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its app.
+    /// The container's app.
     pub app: AppName,
-    /// Its name in Docker.
+    /// The container's name in Docker.
     pub name: String,
-    /// Where it runs.
+    /// Where the container runs.
     pub engine: EngineLocation,
-    /// Its image, as in the Compose file.
+    /// The container's image, as in the Compose file.
     pub image: String,
     /// Labels from the file, and those that Docker Compose would add.
     pub labels: BTreeMap<String, String>,
-    /// If members control it, the only labels that sockets of other projects show, besides those of muster.
+    /// If members control the container, the only labels that sockets of other projects show, besides muster's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_labels: Option<BTreeMap<String, String>>,
-    /// Its state.
+    /// The container's state.
     pub state: EntryState,
-    /// Only [`Health::None`] or [`Health::Healthy`] if it may get traffic.
+    /// Only [`Health::None`] or [`Health::Healthy`] if the container may get traffic.
     pub health: Health,
-    /// Its addresses, by the network names that Docker Compose would use.
+    /// The container's addresses, by the network names that Docker Compose would use.
     pub networks: BTreeMap<String, Option<Ipv4Addr>>,
     /// Ports such as `80/tcp`.
     pub exposed: BTreeSet<String>,
-    /// Its published ports.
+    /// The container's published ports.
     pub ports: Vec<PublishedPort>,
     /// Number of restarts.
     pub restarts: u32,
-    /// When it was created.
+    /// When the container was created.
     pub created: Option<WallSeconds>,
-    /// When it last started.
+    /// When the container last started.
     pub started: Option<WallSeconds>,
-    /// When it exited.
+    /// When the container exited.
     pub ended: Option<WallSeconds>,
 }
 
@@ -67,14 +67,14 @@ pub enum EngineLocation {
 /// State of a container in Docker's terms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EntryState {
-    /// It has not started.
+    /// The container has not started.
     Created,
-    /// It runs.
+    /// The container runs.
     Running,
-    /// A user has paused it.
+    /// A user has paused the container.
     Paused,
     /// Draining in-flight requests.
     Removing,
-    /// It has exited with this code.
+    /// The container has exited with this code.
     Exited(i64),
 }

@@ -87,7 +87,7 @@ impl Times {
         times.after(REFERENCE_TIME).map(|_| times).ok_or(CronProblem::Never)
     }
 
-    /// Returns the IANA name of its time zone, as written in the time zone database.
+    /// Returns the IANA name of the time zone, as written in the time zone database.
     pub fn zone(&self) -> &str {
         self.search.zone.iana_name().unwrap_or("UTC")
     }
@@ -102,7 +102,8 @@ impl Times {
         wall(self.search.last_until(i64::try_from(at.0).ok()?)?)
     }
 
-    /// Returns the days on which it is due. `None` if they differ between months, because of `L`, `W` or `#`.
+    /// Returns the days on which the schedule is due. `None` if the days differ between months, because of `L`, `W` or
+    /// `#`.
     pub fn days(&self) -> Option<Days> {
         let pattern = &self.search.pattern;
         let (of_month, of_week) = (&pattern.days, &pattern.days_of_week);
@@ -132,12 +133,12 @@ fn normalize_message(text: &str) -> String {
 pub struct Due {
     /// The time; if several were missed, the last one.
     pub at: WallSeconds,
-    /// Whether it was missed.
+    /// Whether the scheduled time was missed.
     pub missed: bool,
 }
 
-/// Returns the scheduled time that is due now, and the new progress of the schedule. Returns at most one, however the
-/// clock jumps.
+/// Returns the scheduled time that is due now, and the new progress of the schedule. Returns at most one time, however
+/// the clock jumps.
 pub fn due(schedule: &Schedule, known: Option<Fired>, now: WallSeconds) -> (Fired, Option<Due>) {
     let is_sane = |known: &Fired| known.until.0 <= now.0.saturating_add(SKEW);
     let Some(known) = known.filter(is_sane) else {

@@ -1,5 +1,5 @@
 //! Limits for the size of an app, so that no revision makes an agent run out of memory or time. They apply to new
-//! revisions only: stored ones are never checked.
+//! revisions only: stored revisions are never checked.
 
 mod footprint;
 mod work;
@@ -70,7 +70,7 @@ pub const VOLUME_SETTINGS_MAX: u64 = 1_000;
 pub const LIST_MAX: usize = 1_000;
 /// Maximum number of placement preferences, and of autoscaling steps in one direction.
 pub const SHORT_LIST_MAX: usize = 64;
-/// Maximum number of services that join the network of one.
+/// Maximum number of services that join the network of one service.
 pub const COMPANIONS_MAX: u64 = 256;
 /// Maximum number of dependencies, counted for the replicas of both services. Every plan may check them.
 pub const DEPENDENCIES_MAX: u64 = 1_000_000;
@@ -160,7 +160,7 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// Returns what the user can do about it.
+    /// Returns what the user can do about the limit.
     pub fn hint(self) -> &'static str {
         match self {
             Self::Bytes | Self::ExpandedFiles => {
@@ -221,7 +221,7 @@ impl Limit {
 pub struct LimitExceeded {
     /// The limit.
     pub limit: Limit,
-    /// The service or job with which it is exceeded, if the limit concerns those.
+    /// The service or job that exceeds the limit, if the limit concerns services or jobs.
     pub service: Option<ServiceName>,
 }
 

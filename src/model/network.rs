@@ -61,7 +61,7 @@ pub struct PublishedPort {
     pub target: u16,
     /// The transport protocol.
     pub protocol: Protocol,
-    /// Whether it is published on every host, or only on those with a replica.
+    /// Whether the port is published on every host, or only on hosts with a replica.
     pub mode: PortMode,
 }
 
@@ -143,19 +143,19 @@ pub struct Attachment {
 pub struct NetworkSpec {
     /// Docker name: `<project>_<key>` unless specified otherwise.
     pub name: String,
-    /// Whether its containers cannot send packets outside the cluster.
+    /// Whether the network's containers cannot send packets outside the cluster.
     #[serde(default)]
     pub internal: bool,
     /// Labels of the Docker network.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Name of the cluster-wide network to which it belongs (`external: true`).
+    /// Name of the cluster-wide network to which this network belongs (`external: true`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
-    /// Whether its containers also get IPv6 addresses (`enable_ipv6`).
+    /// Whether the network's containers also get IPv6 addresses (`enable_ipv6`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ipv6: bool,
-    /// What its containers may reach outside the cluster (`x-egress`).
+    /// What the network's containers may reach outside the cluster (`x-egress`).
     #[serde(default, skip_serializing_if = "Egress::is_any")]
     pub egress: Egress,
 }
@@ -164,7 +164,7 @@ pub struct NetworkSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Egress {
-    /// Everything that their host reaches.
+    /// Everything that the containers' host reaches.
     #[default]
     Any,
     /// Public addresses, but not the LAN, the hosts or link-local addresses.

@@ -19,7 +19,7 @@ pub fn facts(n: usize) -> HostFacts {
         capacity: Capacity { cpu_millis: 4000, memory: 8 << 30 },
         platform: "linux/amd64".to_owned(),
         engine_version: "20.10.24".to_owned(),
-        // These hosts have no images. Tests of pulls enable it.
+        // These hosts have no images. Tests of pulls enable `pulls_first`.
         pulls_first: false,
         ..HostFacts::new(format!("name{n}"), address, subnet)
     }

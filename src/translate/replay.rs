@@ -134,7 +134,7 @@ impl Replay {
         self.deployed.iter().flat_map(|it| it.all_deployments()).map(|(_, deployment)| deployment)
     }
 
-    /// Keeps the images of unchanged builds, and reports the others.
+    /// Keeps the images of unchanged builds, and reports the other builds.
     fn reuse_images(
         &self,
         loaded: &Loaded,

@@ -73,7 +73,7 @@ pub fn add_job(
     Some(name)
 }
 
-/// Adds what a deployment of `file` needs. Its paths are those of the machine that has the file.
+/// Adds what a deployment of `file` needs. The paths refer to the machine that has the file.
 fn take_objects(revision: &mut Revision, file: &Revision, deployment: &Deployment) {
     revision.copy_objects(file, deployment);
     if deployment.has_binds() {

@@ -12,11 +12,11 @@ use muster_translate::Translation;
 /// What happens when a container exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnExit {
-    /// Keep the others running.
+    /// Keep the other services running.
     Continue,
-    /// Stop the others if its exit code is not 0.
+    /// Stop the other services if the exit code is not 0.
     StopAfterFailure,
-    /// Stop the others.
+    /// Stop the other services.
     Stop,
 }
 
@@ -43,8 +43,8 @@ pub struct ApplyOptions {
     pub no_start: bool,
     /// Which containers to replace.
     pub recreate: Recreate,
-    /// The service of `docker-compose run`. If it is running, it does not change. Otherwise, it is deployed without
-    /// being started.
+    /// The service of `docker-compose run`. A running service does not change. Any other is deployed without being
+    /// started.
     pub one_off: Option<ServiceName>,
     /// What happens when a container exits, for a command in the foreground.
     pub on_exit: Option<OnExit>,
@@ -220,7 +220,7 @@ pub fn dependency_closure(
     Ok(names)
 }
 
-/// Adds these services of `current` that a revision lacks, unless they need one that is gone.
+/// Adds the named services from `current` that a revision lacks, unless they need a service that is gone.
 pub fn keep_services(revision: &mut Revision, current: &Revision, names: &BTreeSet<ServiceName>) {
     let mut kept = current.deployments.clone();
     kept.retain(|name, _| names.contains(name) && !revision.deployments.contains_key(name));

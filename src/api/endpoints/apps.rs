@@ -47,7 +47,7 @@ pub struct AppSummary {
     pub app: AppName,
     /// Id of the current revision.
     pub revision: RevisionId,
-    /// Its sequence number.
+    /// Sequence number of that revision.
     pub sequence: u64,
     /// Whether the app should run or is being removed.
     pub intent: Intent,
@@ -105,32 +105,32 @@ pub struct AppDetail {
 pub struct ReplicaView {
     /// Id of the replica.
     pub replica: ReplicaId,
-    /// Name of its host, or the host's id if the name is unknown; empty if it has no host.
+    /// Name of the replica's host, or the host's id if the name is unknown; empty if there is no host.
     pub host: String,
-    /// Its phase; `None` if its host has not reported one yet.
+    /// The replica's phase; `None` if its host has not reported one yet.
     pub phase: Option<Phase>,
-    /// Result of its health check.
+    /// Result of the replica's health check.
     pub health: Health,
-    /// Whether it receives traffic.
+    /// Whether the replica receives traffic.
     pub ready: bool,
-    /// Whether it runs the current spec.
+    /// Whether the replica runs the current spec.
     pub current: bool,
     /// Image name.
     pub image: String,
-    /// Its addresses by network.
+    /// The replica's addresses by network.
     pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
     /// Number of restarts.
     pub restarts: u32,
     /// The container's name in Docker.
     pub container: Option<String>,
-    /// Seconds since it entered this phase. Depends on the clocks of its host and this one.
+    /// Seconds since the replica entered this phase. Depends on the clocks of both the replica's host and this host.
     pub age_seconds: u64,
-    /// Why it is not ready.
+    /// Why the replica is not ready.
     pub reason: Option<String>,
-    /// Whether it needs action by a user.
+    /// Whether the replica needs action by a user.
     #[serde(default)]
     pub stuck: bool,
-    /// The volume or path that it waits for, because its host cannot find it.
+    /// The volume or path that the replica waits for, because its host cannot find the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_data: Option<String>,
     /// Set once the replica is stopped or paused as requested. The phase of a stopped replica is `pending`.
@@ -152,11 +152,11 @@ pub struct ReplicaView {
 pub struct ServiceView {
     /// Service name.
     pub service: ServiceName,
-    /// Its stable address on each network.
+    /// The service's stable address on each network.
     pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
     /// Published ports.
     pub ports: Vec<PublishedPort>,
-    /// URLs of its web addresses.
+    /// URLs of the service's web addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,
     /// Number of ready replicas.
@@ -166,7 +166,7 @@ pub struct ServiceView {
     /// Number of ready replicas that exited with code 0 and will not be restarted.
     #[serde(default)]
     pub completed: u32,
-    /// Progress of its update; `None` if all replicas have the current spec and are healthy.
+    /// Progress of the service's update; `None` if all replicas have the current spec and are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutView>,
     /// Autoscaling state; `None` without autoscaling.

@@ -130,7 +130,7 @@ pub struct GitRequest {
     /// `None` uses the stored credential for the same URL, if there is one.
     #[serde(default)]
     pub credential: Option<GitCredential>,
-    /// Keys of the SSH server, as in a `known_hosts` file. `None` uses the stored ones for the same URL; without any, a
+    /// Keys of the SSH server, as in a `known_hosts` file. `None` uses the stored keys for the same URL; without any, a
     /// plan accepts the key that the server presents.
     #[serde(default)]
     pub known_hosts: Option<String>,
@@ -140,7 +140,7 @@ pub struct GitRequest {
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GitProject {
-    /// Its folder or Compose file; empty for the top of the repository.
+    /// The project's folder or Compose file; empty for the top of the repository.
     pub path: String,
     /// Compose files, relative to that folder.
     pub files: Vec<String>,
@@ -184,7 +184,7 @@ impl fmt::Debug for GitCredential {
 /// A request about a repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryUrl {
-    /// Its URL, as in the settings.
+    /// The repository's URL, as in the settings.
     pub url: String,
 }
 
@@ -200,7 +200,7 @@ pub struct ApproveCommit {
 pub struct GitAccepted {
     /// The request is done once [`GitView::handled`] reaches this number.
     pub request: u64,
-    /// Where it is stored.
+    /// Where the settings are stored.
     #[serde(flatten)]
     pub stored: StoredChanged,
 }
@@ -210,7 +210,7 @@ pub struct GitAccepted {
 pub struct GitPreview {
     /// The branch.
     pub branch: String,
-    /// Its newest commit.
+    /// The newest commit of the branch.
     pub commit: String,
     /// First line of the commit's message.
     pub subject: String,
@@ -225,7 +225,7 @@ pub struct GitPreview {
 pub struct GitPlan {
     /// The app.
     pub app: AppName,
-    /// The revision that it was compared with.
+    /// The revision that the commit was compared with.
     pub from: Option<RevisionId>,
     /// The first changes.
     pub changes: Vec<Change>,
@@ -257,21 +257,21 @@ pub struct GitView {
     pub state: GitState,
     /// The commit that was last deployed and not rolled back.
     pub running_commit: Option<String>,
-    /// First line of its message.
+    /// First line of the running commit's message.
     pub running_subject: Option<String>,
-    /// Who approved it.
+    /// Who approved the running commit.
     pub approved_by: Option<String>,
     /// The newest commit of the branch.
     pub latest_commit: Option<String>,
     /// The commit that waits for approval.
     pub pending_commit: Option<String>,
-    /// First line of its message.
+    /// First line of the pending commit's message.
     pub pending_subject: Option<String>,
-    /// What it would change.
+    /// What the pending commit would change.
     pub pending_plan: Option<GitPlan>,
     /// The revision that the last deployment submitted.
     pub revision: Option<RevisionId>,
-    /// Its sequence number.
+    /// Sequence number of that revision.
     pub sequence: Option<u64>,
     /// Manual changes since then.
     pub drift: Vec<String>,
@@ -283,7 +283,7 @@ pub struct GitView {
     pub blocked: bool,
     /// Name of the host that polls the repository.
     pub host: String,
-    /// Time of its last check in seconds since 1970; `None` if it has not checked yet or does not respond.
+    /// Time of the last check in seconds since 1970; `None` if the host has not checked yet or does not respond.
     pub checked: Option<u64>,
     /// Number of the last request that is done, see [`GitAccepted::request`].
     pub handled: u64,

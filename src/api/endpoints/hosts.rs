@@ -52,29 +52,29 @@ pub struct HostSummary {
     pub id: HostId,
     /// Name.
     pub name: String,
-    /// Current address of its agent.
+    /// Current address of the host's agent.
     pub address: SocketAddr,
-    /// Its zone, from its label or from measured round trips.
+    /// The host's zone, from its label or from measured round trips.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// How packets get from the responding host to this one.
+    /// How packets get from the responding host to this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<super::RouteReport>,
-    /// Its liveness according to this agent.
+    /// The host's liveness according to this agent.
     pub liveness: Liveness,
-    /// Whether it accepts replicas.
+    /// Whether the host accepts replicas.
     pub availability: Availability,
-    /// Its subnet of the pool.
+    /// The host's subnet of the pool.
     #[serde(rename = "slice")]
     #[schemars(with = "Option<String>")]
     pub subnet: Option<Ipv4Net>,
     /// Platform such as `linux/amd64`.
     pub platform: String,
-    /// Its resources.
+    /// The host's resources.
     pub capacity: Capacity,
-    /// Resources reserved by its replicas.
+    /// Resources reserved by the host's replicas.
     pub reserved: Capacity,
-    /// Number of its replicas.
+    /// Number of the host's replicas.
     pub replicas: u32,
     /// Devices and generic resources, and the replicas that reserve them.
     #[serde(default, skip_serializing_if = "InventoryView::is_empty")]
@@ -91,7 +91,7 @@ pub struct HostSummary {
     /// the agent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub state_problems: Vec<String>,
-    /// Why it does not serve sites completely.
+    /// Why the host does not serve sites completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
     /// The agent's version.
@@ -101,7 +101,7 @@ pub struct HostSummary {
     pub agent_commit: Option<String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// Its boot state.
+    /// The host's boot state.
     #[serde(default, skip_serializing_if = "BootState::is_unknown")]
     pub boot: BootState,
     /// Whether this is the host that responds.
@@ -141,7 +141,7 @@ pub struct HostPlan {
     pub leaving: Vec<ReplicaId>,
     /// Replicas that cannot move.
     pub stays: Vec<PinnedReplica>,
-    /// Those of `leaving` whose volumes without a name are deleted.
+    /// The replicas in `leaving` whose anonymous volumes are deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub loses_data: Vec<ReplicaId>,
 }
@@ -152,16 +152,16 @@ pub struct HostPlan {
 pub struct PinnedReplica {
     /// Id of the replica.
     pub replica: ReplicaId,
-    /// Whether its local data prevents the move. Otherwise, no other host is currently suitable.
+    /// Whether the replica's local data prevents the move. Otherwise, no other host is currently suitable.
     pub has_data: bool,
     /// The reason.
     pub reason: String,
     /// Hint for users.
     pub hint: String,
-    /// The volume that keeps it on the host.
+    /// The volume that keeps the replica on the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
-    /// Name of a host where it can run if the volume is moved there.
+    /// Name of a host where the replica can run if the volume is moved there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fits: Option<String>,
 }
@@ -182,9 +182,9 @@ pub struct RebootRequest {
 pub struct RebootPlan {
     /// The host's name.
     pub host: String,
-    /// Its id.
+    /// The host's id.
     pub id: HostId,
-    /// Id of its current boot.
+    /// Id of the host's current boot.
     pub boot_id: String,
     /// What happens to each running replica.
     pub changes: Vec<Change>,

@@ -44,7 +44,7 @@ endpoints! {
     }
 
     impl Backend {
-        /// Returns whether this host has an image or can get it from another one.
+        /// Returns whether this host has an image or can get it from another host.
         fn image_known(reference: &str) -> ImageKnown {
             GET "/v1/images", Any, timeout: LOCAL_TIMEOUT, query: "?reference={reference}", handler: image_known,
                 request: [Query(ImageQuery)];
@@ -66,7 +66,7 @@ pub struct ClusterImages {
 pub struct HostImages {
     /// Name of the host.
     pub host: String,
-    /// Its images.
+    /// The host's images.
     pub images: Vec<ImageView>,
 }
 
@@ -76,7 +76,7 @@ pub struct ImageView {
     /// The image.
     #[serde(flatten)]
     pub image: LocalImage,
-    /// Apps that run it or need it for a rollback.
+    /// Apps that run the image or need it for a rollback.
     pub apps: BTreeSet<AppName>,
 }
 
@@ -121,11 +121,11 @@ pub struct ImagesRemoved {
 pub struct RemovedImage {
     /// Name of the host.
     pub host: String,
-    /// Its reference, or its id if it has none. A prune also lists `build cache`.
+    /// The image's reference, or its id if it has none. A prune also lists `build cache`.
     pub image: String,
     /// Number of bytes freed.
     pub freed: u64,
-    /// Why it was kept.
+    /// Why the image was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<String>,
 }
@@ -138,14 +138,14 @@ impl RemovedImage {
 /// An image to look up in its registry and to pull.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PullImage {
-    /// Its reference.
+    /// The image's reference.
     pub reference: String,
 }
 
 /// The current version of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PulledImage {
-    /// Its reference.
+    /// The image's reference.
     pub reference: String,
     /// Digest in the registry.
     pub digest: String,
@@ -165,7 +165,7 @@ pub struct PushImage {
 /// Availability of an image.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageKnown {
-    /// Names of the hosts that have it.
+    /// Names of the hosts that have the image.
     pub hosts: Vec<String>,
 }
 

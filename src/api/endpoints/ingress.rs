@@ -21,8 +21,8 @@ endpoints! {
         fn web_addresses() -> WebAddressesView {
             GET "/v1/ingress", Any, timeout: LOCAL_TIMEOUT, handler: web_addresses;
         }
-        /// Returns the ingress CA and the names that it is valid for. It signs certificates for names without a public
-        /// one.
+        /// Returns the ingress CA and the names that it is valid for. This CA signs certificates for names without a
+        /// public certificate.
         fn local_authority() -> LocalAuthorityView {
             GET "/v1/ingress/ca", Any, timeout: LOCAL_TIMEOUT, handler: local_authority;
         }
@@ -37,7 +37,7 @@ endpoints! {
         fn set_acme(principal: &Principal, request: SetAcme) -> AcmeView {
             POST "/v1/ingress/set", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Stores a certificate with its key. It replaces others for its names.
+        /// Stores a certificate with its key. Replaces other certificates for the same names.
         fn add_certificate(principal: &Principal, request: AddCertificate) -> CertificateAdded {
             POST "/v1/ingress/certificates/add", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -63,18 +63,18 @@ endpoints! {
 pub struct MiddlewaresView {
     /// The stored middlewares, sorted by name.
     pub middlewares: Vec<MiddlewareView>,
-    /// The one that applies to all sites.
+    /// The middleware that applies to all sites.
     pub default: DefaultMiddleware,
 }
 
 /// A stored middleware.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MiddlewareView {
-    /// Its name, without `@file`.
+    /// The middleware's name, without `@file`.
     pub name: String,
-    /// The keys that it sets, and the middlewares that it refers to.
+    /// The keys that the middleware sets, and the middlewares that it refers to.
     pub settings: Vec<String>,
-    /// Why it closes the sites that use it.
+    /// Why the middleware closes the sites that use it.
     pub problem: Option<String>,
 }
 
@@ -82,7 +82,7 @@ pub struct MiddlewareView {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MiddlewareChange {
-    /// Stores the middlewares in this YAML text, and replaces those with the same names.
+    /// Stores the middlewares in this YAML text, and replaces stored middlewares with the same names.
     Add(String),
     /// Removes the middleware with this name.
     Remove(String),
@@ -139,7 +139,7 @@ pub struct WebAddressesView {
     /// Why hosts do not serve sites completely, by the name of the host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<String, Vec<String>>,
-    /// The host names of the dashboard, which hosts serve on its own port. Their app is `muster`.
+    /// The host names of the dashboard, which hosts serve on the dashboard's own port. Their app is `muster`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dashboard: Vec<SiteView>,
 }
@@ -171,12 +171,12 @@ pub struct SiteView {
     pub app: AppName,
     /// The service.
     pub service: ServiceName,
-    /// Where its certificate comes from.
+    /// Where the site's certificate comes from.
     pub certificate: CertificateOrigin,
-    /// Name of the CA that issued it.
+    /// Name of the CA that issued the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// When it expires, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
     /// What is wrong.
@@ -185,8 +185,8 @@ pub struct SiteView {
     /// Time of the next attempt to get a certificate, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<u64>,
-    /// Why muster does not serve it as configured: it belongs to another reverse proxy, a middleware or login server
-    /// is missing, or a host is too old.
+    /// Why muster does not serve the site as configured: it belongs to another reverse proxy, a middleware or login
+    /// server is missing, or a host is too old.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<String>,
 }
@@ -197,26 +197,26 @@ pub struct SiteView {
 pub enum CertificateOrigin {
     /// There is none: the address uses HTTP.
     None,
-    /// The service has its own.
+    /// The service has its own certificate.
     Service,
     /// The cluster's CA.
     Local,
-    /// A public CA, or another one that supports ACME.
+    /// A public CA, or another CA that supports ACME.
     Acme,
-    /// A user has added it.
+    /// A user has added the certificate.
     Own,
 }
 
 /// A certificate that a user has added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnCertificateView {
-    /// Its name in `muster ingress certificate rm`: the first host name.
+    /// The certificate's name in `muster ingress certificate rm`: the first host name.
     pub name: String,
     /// All host names.
     pub hosts: BTreeSet<String>,
-    /// Name of the CA that issued it.
+    /// Name of the CA that issued the certificate.
     pub issuer: String,
-    /// When it expires, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub expires: u64,
 }
 
@@ -259,7 +259,7 @@ impl fmt::Debug for SetAcme {
 /// An account with a CA outside ACME (external account binding).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExternalAccount {
-    /// Id of its key.
+    /// Id of the account's key.
     pub id: String,
     /// The key in Base64, with the alphabet for URLs.
     pub key: String,
@@ -268,14 +268,14 @@ pub struct ExternalAccount {
 /// Response to `muster ingress ca`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocalAuthorityView {
-    /// Its certificate in PEM.
+    /// The CA's certificate in PEM.
     pub certificate: String,
-    /// When it expires, in seconds since 1970.
+    /// When the CA expires, in seconds since 1970.
     pub expires: u64,
-    /// Its name constraints; `None` if it is valid for every name.
+    /// The CA's name constraints; `None` if it is valid for every name.
     #[serde(default)]
     pub permitted: Option<PermittedNames>,
-    /// Names of sites and the dashboard that need it, but are outside its constraints. Empty for members.
+    /// Names of sites and the dashboard that need the CA, but are outside its constraints. Empty for members.
     #[serde(default)]
     pub uncovered: Vec<String>,
 }
@@ -294,7 +294,7 @@ pub struct PermittedNames {
 /// `muster ingress ca rotate`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RotateLocalAuthority {
-    /// Domains, addresses and networks to permit, besides local ones and those in use.
+    /// Domains, addresses and networks to permit, besides the local ones and those already in use.
     #[serde(default)]
     pub names: Vec<String>,
     /// Permits only `names`, and the loopback name and addresses.
@@ -308,7 +308,7 @@ pub struct LocalAuthorityRotated {
     /// The new CA.
     #[serde(flatten)]
     pub authority: LocalAuthorityView,
-    /// Where it is stored.
+    /// Where the CA is stored.
     #[serde(flatten)]
     pub stored: StoredChanged,
 }
@@ -316,9 +316,9 @@ pub struct LocalAuthorityRotated {
 /// `muster ingress certificate add`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddCertificate {
-    /// The certificate in PEM, followed by those of its CAs.
+    /// The certificate in PEM, followed by the certificates of its CAs.
     pub certificate: String,
-    /// Its private key in PEM.
+    /// The certificate's private key in PEM.
     pub key: String,
 }
 
@@ -335,7 +335,7 @@ pub struct CertificateAdded {
     /// The certificate.
     #[serde(flatten)]
     pub certificate: OwnCertificateView,
-    /// Where it is stored.
+    /// Where the certificate is stored.
     #[serde(flatten)]
     pub stored: StoredChanged,
 }

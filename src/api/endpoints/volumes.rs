@@ -82,7 +82,7 @@ endpoints! {
         fn preview_move(principal: &Principal, request: MoveVolume) -> MovePreview, unsupported: "run tasks" {
             POST "/v1/volumes/preview-move", Change;
         }
-        /// Returns this agent's running and recent tasks, newest first. It forgets them when it restarts.
+        /// Returns this agent's running and recent tasks, newest first. The list does not survive a restart.
         fn volume_tasks() -> Vec<VolumeTask>, unsupported: "run tasks" {
             GET "/v1/volumes/tasks", Look;
         }
@@ -104,11 +104,11 @@ pub struct ClusterVolumes {
     pub hosts: Vec<HostVolumes>,
     /// Hosts that did not respond.
     pub silent: Vec<SilentHost>,
-    /// Moves that are under way, and those that were cancelled since their app last changed. Older agents omit it,
-    /// and members do not get it.
+    /// Moves that are under way, and those that were cancelled since their app last changed. Omitted by older agents,
+    /// and for members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves: Option<Vec<MoveStatus>>,
-    /// The PostgreSQL services whose data has `sync`. Members get those of their projects.
+    /// The PostgreSQL services whose data has `sync`. Members get the services of their projects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub databases: Vec<DatabaseSync>,
 }
@@ -116,7 +116,7 @@ pub struct ClusterVolumes {
 /// The move of a volume or folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {
-    /// Its Docker name or path.
+    /// The volume's Docker name or path.
     pub volume: String,
     /// Name of the source.
     pub from: String,
@@ -132,7 +132,7 @@ pub struct MoveStatus {
 pub struct HostVolumes {
     /// Name of the host.
     pub host: String,
-    /// Its volumes.
+    /// The host's volumes.
     pub volumes: Vec<VolumeView>,
 }
 
@@ -144,16 +144,17 @@ pub struct VolumeView {
     pub volume: LocalVolume,
     /// Apps with a service that mounts a volume of this name.
     pub apps: BTreeSet<AppName>,
-    /// The host whose copy these apps use, if it is not this one.
+    /// The host whose copy these apps use, if it is not this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_on: Option<String>,
-    /// Whether it belongs to a replica that its service no longer has. The replica gets it back if it returns.
+    /// Whether the volume belongs to a replica that its service no longer has. The replica gets the volume back if the
+    /// service is scaled up again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spare: bool,
-    /// What it contains, if it is a standby copy or data that was set aside; or why it is missing.
+    /// What the volume contains, if it is a standby copy or data that was set aside; or why it is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
-    /// The folder in the Compose file that it stands in for, such as `./data`.
+    /// The folder in the Compose file that the volume stands in for, such as `./data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
 }
@@ -205,7 +206,7 @@ pub struct RemovedVolume {
     /// Size in bytes, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// Why it was kept.
+    /// Why the volume was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<String>,
 }
@@ -217,7 +218,7 @@ pub struct CopyVolume {
     pub app: AppName,
     /// Key of the volume in its Compose file.
     pub key: String,
-    /// Its name in Docker, if a single replica has a volume of its own.
+    /// The volume's name in Docker, if a single replica has a volume of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The source host.
@@ -282,15 +283,15 @@ pub struct FillVolume {
     pub app: AppName,
     /// Key of the volume in the app.
     pub key: String,
-    /// Its name in Docker.
+    /// The volume's name in Docker.
     pub name: String,
-    /// A service that mounts it.
+    /// A service that mounts the volume.
     pub service: ServiceName,
     /// Name of the host.
     pub host: String,
-    /// User and group of its folder.
+    /// User and group of the volume's folder.
     pub owner: (u32, u32),
-    /// Permissions of its folder.
+    /// Permissions of the volume's folder.
     pub mode: u32,
 }
 

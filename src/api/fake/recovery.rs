@@ -45,7 +45,7 @@ pub struct FakeRecovery {
     pub aborts: bool,
     /// Whether downloads never end.
     pub stalls: bool,
-    /// Whether it answers requests to restore apps like an agent that does not know them.
+    /// Whether the backend answers requests to restore apps like an agent that does not know them.
     pub is_old: bool,
     /// All requests to restore apps, without dry runs, oldest first.
     pub restored_apps: Vec<RestoreApps>,
@@ -58,11 +58,11 @@ pub struct FakeRecovery {
 /// An app in the repository. It has one volume.
 #[derive(Debug, Clone)]
 pub struct SavedApp {
-    /// Its definition.
+    /// The app's definition.
     pub revision: SealedRevision,
-    /// Why it is refused unless the restore is forced.
+    /// Why the app is refused unless the restore is forced.
     pub problem: Option<String>,
-    /// Why its volume cannot be restored.
+    /// Why the app's volume cannot be restored.
     pub failure: Option<String>,
     /// Whether a host still has its volume.
     pub replaces: bool,

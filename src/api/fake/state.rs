@@ -35,7 +35,7 @@ pub struct FakeState {
     pub rollouts: BTreeMap<ServiceName, RolloutView>,
     /// Services that are watched forever once all replicas are up.
     pub watched: Vec<ServiceName>,
-    /// Runs by service name of their replicas, newest first. Each ends after it was queried once.
+    /// Runs by service name of their replicas, newest first. Each run ends after it was queried once.
     pub runs: BTreeMap<ServiceName, Vec<RunView>>,
     /// All started runs, oldest first.
     pub started: Vec<StartRun>,
@@ -61,7 +61,7 @@ pub struct FakeState {
     pub builds: Vec<(BuildImage, usize)>,
     /// Answers to requests for secrets, by id.
     pub build_secrets: Vec<(String, Vec<Answer>)>,
-    /// Result of `logs`. An error ends it.
+    /// Result of `logs`. An error ends the stream.
     pub logs: Vec<Result<LogLine, ApiError>>,
     /// All log queries, oldest first.
     pub logs_asked: Vec<LogsQuery>,

@@ -20,13 +20,13 @@ use muster_docker::BoxStream;
 use muster_model::Revision;
 use muster_model::limits::{self, BYTES_MAX, Footprint, Limit};
 
-/// Maximum size of a JSON body without a revision, in bytes. The largest ones have a config or a Compose file of 1 MiB,
-/// which JSON may escape.
+/// Maximum size of a JSON body without a revision, in bytes. The largest bodies have a config or a Compose file of 1
+/// MiB, which JSON may escape.
 const BODY_MAX: usize = 8 * 1024 * 1024;
 
 /// Timeout for the next part of a request body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for a whole body, which others may be waiting for. The largest app needs 0.6 Mbit/s.
+/// Timeout for a whole body, which other requests may be waiting for. The largest app needs 0.6 Mbit/s.
 const BODY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) async fn with_body<T, A, F>(body: Body, call: F) -> Response
@@ -73,7 +73,7 @@ pub(crate) async fn read_up_to<T: DeserializeOwned>(
     parse(&collect(limit, body).await?.ok_or_else(|| too_large(limit))?)
 }
 
-/// Reads a request with a revision, which `revision_of` finds in it. Checks the limits for apps first, because a sealed
+/// Reads a request with a revision, which `revision_of` extracts. Checks the limits for apps first, because a sealed
 /// revision takes several times as much memory as its JSON.
 pub(crate) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
     body: Body,
@@ -95,7 +95,7 @@ pub(crate) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
 async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError> {
     let ticket = Ticket::current().ok_or_else(|| ApiError::cluster("bug: no access check"))?;
     let length = body.size_hint().exact().map(|n| usize::try_from(n).unwrap_or(usize::MAX));
-    // A body that is too large is read up to the limit, because many clients only read a response after that.
+    // A body that is too large is read up to the limit, because many clients only read a response after sending it.
     let mut room = length.unwrap_or(SMALL_BODY_MAX).min(limit);
     ticket.reserve(room).await?;
     let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());

@@ -108,8 +108,8 @@ pub(crate) fn is_in_setting(key: &str, value: &str) -> bool {
     }
 }
 
-/// Returns the first line of a message, since the others are excerpts of files. Cuts it after the name of a setting
-/// that can have credentials.
+/// Returns the first line of a message, since the other lines are excerpts of files. Cuts it after the name of a
+/// setting that can have credentials.
 pub(crate) fn redacted_message(text: &str) -> String {
     let line = without_url_credentials(text.lines().next().unwrap_or_default());
     let settings =

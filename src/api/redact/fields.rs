@@ -90,7 +90,7 @@ impl Visitor<'_> {
     }
 
     fn revision(&mut self, revision: &mut Revision) {
-        // `ids` replaces those in `parents` and `origin`.
+        // `ids` replaces the ids in `parents` and `origin`.
         #[rustfmt::skip]
         let Revision {
             deployments, jobs, networks, volumes, data,
@@ -122,7 +122,8 @@ impl Visitor<'_> {
             volume;
         self.labels(place, labels);
         let show = |name: &str, value: &str| volume_option(driver.as_deref(), name, value);
-        // The refusal of a changed volume may quote its options, so only an unchanged one gets those of `current`.
+        // The refusal of a changed volume may quote its options, so only an unchanged volume gets the options of
+        // `current`.
         let shown = Vec::from_iter(driver_opts.iter().map(|(key, value)| (key, show(key, value))));
         let place = place.at((&*name, &*driver, *external, shown));
         self.map(place, driver_opts, show);
@@ -214,7 +215,7 @@ impl Visitor<'_> {
         }
         for request in device_requests {
             let DeviceRequest { options, share: _, capabilities: _, driver: _ } = request;
-            // Never those of `current`, which a refusal could print.
+            // Never uses the options of `current`, which a refusal could print.
             options.iter_mut().for_each(|(name, value)| *value = driver_option(name, value));
         }
         self.tuning(place, tuning);
@@ -226,7 +227,7 @@ impl Visitor<'_> {
         self.hooks(place.at("post_start"), post_start);
         self.hooks(place.at("pre_stop"), pre_stop);
         if let Some(Templates { labels, service: _, slot: _ }) = templates {
-            // Never those of `current`, which the name of a volume could print.
+            // Never uses the labels of `current`, which the name of a volume could print.
             labels.values_mut().for_each(|value| *value = without_url_credentials(value));
         }
         for (key, lan) in lans {

@@ -7,8 +7,8 @@ use muster_model::{
     SecretVariables, StoredName, variable_name,
 };
 
-/// The names of the cluster's values that an operator has deployed an app with. It covers their earlier values too, so
-/// that members can roll back. The default grants nothing.
+/// The names of the cluster's values that an operator has deployed an app with. The grant covers their earlier values
+/// too, so that members can roll back. The default grants nothing.
 #[derive(Debug, Clone, Default)]
 pub struct ValueGrant(BTreeSet<StoredName>);
 

@@ -31,8 +31,8 @@ pub(super) fn parent_alias(revision: &Revision) -> RevisionId {
     alias(&revision.app, revision.sequence.saturating_sub(1))
 }
 
-/// Returns the backend's name for the revision that a client calls `which`. With aliases, it cannot use the start of a
-/// real id, or it could find that digit by digit.
+/// Returns the backend's name for the revision that a client calls `which`. A client that gets aliases cannot use a
+/// prefix of a real id, or it could find the id digit by digit.
 ///
 /// # Errors
 ///
@@ -58,7 +58,7 @@ pub(crate) async fn resolve(
     })
 }
 
-/// Replaces an id with its alias, if the client gets those.
+/// Replaces an id with its alias, if the client gets aliases.
 pub(crate) async fn hide(
     me: &Permissions,
     backend: &dyn Backend,

@@ -37,8 +37,8 @@ impl RevisionReader {
         Ok(Self::new(me, &current, viewer_settings(backend).await))
     }
 
-    /// Returns a revision without the values that are not granted. Members must not even learn whether those differ
-    /// from others, because they can deploy a guess.
+    /// Returns a revision without the values that are not granted. Members must not even learn whether such values
+    /// differ from other values, because they can deploy a guess.
     pub fn comparable<'r>(&self, revision: &'r Revision) -> Cow<'r, Revision> {
         let restricted = self.grant.as_ref().map(|grant| grant.restrict(revision));
         restricted.map_or(Cow::Borrowed(revision), Cow::Owned)
@@ -58,7 +58,7 @@ impl RevisionReader {
         if let Some(shown) = self.for_viewer(&revision) {
             return shown.into();
         }
-        // A deployer submits it again, so the fields of newer versions have to stay.
+        // A deployer submits the revision again, so the fields of newer versions have to stay.
         let mut text = (!sealed.is_known() && revision == *sealed).then(|| sealed.text());
         let alias = ids::parent_alias(&revision);
         for id in ids::contained(&mut revision).filter(|_| self.has_aliases) {

@@ -64,7 +64,7 @@ fn guessed_secret_is_replaced_or_dropped() {
     };
     let mut guess = with_token("wrong", "wrong");
     assert_eq!(planned(&guess, Some(&current)), *current);
-    // Replicas of older revisions may still have it.
+    // Replicas of older revisions may still have the secret.
     assert!(!json!(planned(&guess, None)).to_string().contains("wrong"));
     guess.volumes.get_mut("nas").unwrap().driver_opts.insert("type".into(), "nfs".into());
     let volumes = planned(&guess, Some(&current)).volumes;

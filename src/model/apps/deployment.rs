@@ -32,10 +32,10 @@ pub struct Deployment {
     /// Published ports.
     #[serde(default)]
     pub ports: Vec<PublishedPort>,
-    /// Its networks, with the additional names on each.
+    /// The service's networks, with the additional names on each.
     #[serde(default)]
     pub networks: BTreeMap<NetworkName, Attachment>,
-    /// Whether the name resolves to a service address or to those of the replicas (`endpoint_mode: dnsrr`).
+    /// Whether the name resolves to a service address or to the replicas' addresses (`endpoint_mode: dnsrr`).
     #[serde(default)]
     pub endpoint_mode: EndpointMode,
     /// DNS servers for external names, in order of preference (`dns`); empty uses the host's.
@@ -76,26 +76,26 @@ pub struct Deployment {
     /// when these change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reload: Option<String>,
-    /// How its volumes are backed up (`x-backup`).
+    /// How the service's volumes are backed up (`x-backup`).
     #[serde(default, skip_serializing_if = "ServiceRules::is_default")]
     pub backup: ServiceRules,
     /// Which newer images are rolled out automatically (`x-update`).
     #[serde(default, skip_serializing_if = "UpdateRules::is_empty")]
     pub auto_update: UpdateRules,
-    /// Whether a user has stopped or paused its containers (`muster stop`).
+    /// Whether a user has stopped or paused the service's containers (`muster stop`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Hold>,
-    /// The last one-time request to its containers (`muster restart`).
+    /// The last one-time request to the service's containers (`muster restart`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<ContainerRequest>,
-    /// Name of its container in Docker, if it has a single replica (`container_name`). Can change without replacing the
-    /// container.
+    /// Name of the container in Docker, if the service has a single replica (`container_name`). Can change without
+    /// replacing the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_name: Option<String>,
-    /// Its sites. A change does not replace containers.
+    /// The service's sites. A change does not replace containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
-    /// The middlewares in its labels, which other apps can use as `NAME@docker`.
+    /// The middlewares in the service's labels, which other apps can use as `NAME@docker`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub middlewares: BTreeMap<String, crate::Middleware>,
 }
@@ -112,7 +112,7 @@ impl Deployment {
         self.life == Life::OneShot || self.restart == RestartPolicy::Never
     }
 
-    /// Returns the policy for rollbacks: the configured one, or else `UpdatePolicy::back`.
+    /// Returns the policy for rollbacks: the configured policy, or else `UpdatePolicy::back`.
     pub fn rollback_policy(&self) -> UpdatePolicy {
         self.rollback.unwrap_or_else(|| self.update.back())
     }
@@ -130,7 +130,7 @@ impl Deployment {
             .collect()
     }
 
-    /// Returns true if it mounts files that only exist on the host where `up` was run.
+    /// Returns true if the service mounts files that only exist on the host where `up` was run.
     pub fn has_binds(&self) -> bool {
         self.mounts().any(|mount| match &mount.source {
             MountSource::Bind { path, .. } => !is_system_path(path),
@@ -140,18 +140,18 @@ impl Deployment {
         })
     }
 
-    /// Returns the mounts of its container and init containers.
+    /// Returns the mounts of the main container and init containers.
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
         self.containers().flat_map(|container| &container.mounts)
     }
 
-    /// Returns its container and init containers.
+    /// Returns the main container and init containers.
     pub fn containers(&self) -> impl Iterator<Item = &ContainerSpec> {
         let steps = self.container.hooks.pre_start.iter().map(|step| &step.container);
         std::iter::once(&self.container).chain(steps)
     }
 
-    /// Changes its container and init containers.
+    /// Changes the main container and init containers.
     pub fn for_each_container(&mut self, mut change: impl FnMut(&mut ContainerSpec)) {
         change(&mut self.container);
         for step in &mut self.container.hooks.pre_start {
@@ -159,7 +159,7 @@ impl Deployment {
         }
     }
 
-    /// Returns the files of all containers, with the index of the init container, or `None` for the main one.
+    /// Returns the files of all containers, with the index of the init container, or `None` for the main container.
     pub fn files_mut(&mut self) -> impl Iterator<Item = (Option<usize>, &mut FileSpec)> {
         let ContainerSpec { files, hooks, .. } = &mut self.container;
         let steps = hooks.pre_start.iter_mut().enumerate().flat_map(|(index, step)| {
@@ -168,7 +168,7 @@ impl Deployment {
         files.iter_mut().map(|file| (None, file)).chain(steps)
     }
 
-    /// Returns the files of its container or of an init container.
+    /// Returns the files of the main container or of an init container.
     pub fn files(&self, step: Option<usize>) -> &[FileSpec] {
         match step {
             None => &self.container.files,
@@ -195,10 +195,10 @@ pub(crate) fn container_hash(container: &impl Serialize, networks: &impl Seriali
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Life {
-    /// They do (`deploy.mode: replicated` or `global`), unless their restart policy is `no`.
+    /// The replicas keep running (`deploy.mode: replicated` or `global`), unless their restart policy is `no`.
     #[default]
     Endless,
-    /// Each runs to completion (`deploy.mode: replicated-job` or `global-job`).
+    /// Each replica runs to completion (`deploy.mode: replicated-job` or `global-job`).
     OneShot,
 }
 
@@ -226,7 +226,7 @@ pub struct Dependency {
     pub condition: Condition,
     /// Whether the dependency must succeed.
     pub required: bool,
-    /// Whether replicas are replaced after those of the dependency were.
+    /// Whether replicas are replaced after the dependency's replicas were replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart: bool,
 }
@@ -247,8 +247,8 @@ pub enum Condition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {
-    /// Whatever its exit code. The default for a deployment, unlike Docker's `no`. A service with `restart: "no"` is a
-    /// one-shot.
+    /// Restart whatever the exit code. The default for a deployment, unlike Docker's `no`. A service with `restart:
+    /// "no"` is a one-shot.
     Always,
     /// If the exit code is not 0.
     OnFailure {
@@ -277,26 +277,27 @@ pub struct Placement {
     /// Required platform such as `linux/arm64`.
     #[serde(default)]
     pub platform: Option<String>,
-    /// Platforms of the image, if hosts have different ones; empty means any.
+    /// Platforms of the image, if hosts have different platforms; empty means any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub offered: BTreeSet<String>,
-    /// The host with its volumes and paths, unless the plan or [`Origin::host`](crate::Origin::host) determines it.
+    /// The host with the service's volumes and paths, unless the plan or [`Origin::host`](crate::Origin::host)
+    /// determines it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_host: Option<HostId>,
-    /// Orders its volumes to move from this host to `data_host`. They stay here until the move commits.
+    /// Orders the service's volumes to move from this host to `data_host`. They stay here until the move commits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_from: Option<HostId>,
     /// Volumes and paths of single replicas, with their hosts, unless the plan determines them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replica_data: BTreeMap<String, ReplicaData>,
-    /// Its paths on file servers, with the hosts that mount them. It can run on any host that mounts all of them.
+    /// The service's paths on file servers, with the hosts that mount them. Any host that mounts all paths is eligible.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<String, BTreeSet<HostId>>,
-    /// Data that it stays with although its file does not name it: anonymous volumes, and the data of services with
-    /// which it shares a path. Set by the agent.
+    /// Data that the service stays with although the Compose file does not name it: anonymous volumes, and the data of
+    /// services with which it shares a path. Set by the agent.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub linked: BTreeSet<String>,
-    /// Its paths that stay behind when its data moves. Set by the agent.
+    /// The paths that stay behind when the service's data moves. Set by the agent.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub per_host: BTreeSet<String>,
     /// Reserved generic resources, by kind.
@@ -310,9 +311,9 @@ pub struct Placement {
 /// Location of a volume or path that belongs to a single replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaData {
-    /// The host that has it, or to which it moves.
+    /// The host that has the data, or to which it moves.
     pub host: HostId,
-    /// The host from which it moves, like [`Placement::data_from`].
+    /// The host from which the data moves, like [`Placement::data_from`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<HostId>,
 }

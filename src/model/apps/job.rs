@@ -13,10 +13,10 @@ use crate::{Attended, Deployment, HostId, Mount, PublishedPort, ServiceName, Wal
 pub struct Job {
     /// The spec of a run.
     pub deployment: Deployment,
-    /// Whether users may start it (`triggers.manual`).
+    /// Whether users may start the job (`triggers.manual`).
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub manual: bool,
-    /// Its schedules.
+    /// When the job runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedule: Vec<Schedule>,
 }
@@ -48,10 +48,10 @@ pub struct Schedule {
     /// IANA name of the time zone; `None` means UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timezone: Option<String>,
-    /// What happens if it is due while a run is in progress.
+    /// What happens if a run is due while another is in progress.
     #[serde(default, skip_serializing_if = "Concurrency::is_forbid")]
     pub concurrency: Concurrency,
-    /// What happens if it was missed.
+    /// What happens if a scheduled run was missed.
     #[serde(default, skip_serializing_if = "MissedFires::is_one")]
     pub missed_fires: MissedFires,
 }
@@ -73,7 +73,7 @@ pub enum Concurrency {
     /// No new run starts.
     #[default]
     Forbid,
-    /// One new run waits for the others to end.
+    /// One new run waits for the other runs to end.
     Queue,
 }
 
@@ -88,7 +88,7 @@ impl Concurrency {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissedFires {
-    /// A single run replaces all missed ones.
+    /// A single run replaces all missed runs.
     #[default]
     One,
     /// Missed runs are skipped.
@@ -122,7 +122,7 @@ pub enum RunAction {
     Run {
         /// The job or the service.
         of: ServiceName,
-        /// The differences from its spec.
+        /// The differences from the job or service.
         #[serde(default, skip_serializing_if = "Variant::is_empty")]
         variant: Variant,
     },
@@ -153,7 +153,7 @@ pub struct Variant {
     /// Overrides the working directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub working_dir: Option<String>,
-    /// Whether a user will attach to it, and how.
+    /// Whether a user will attach to the run, and how.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attended: Option<Attended>,
     /// Further changes.
@@ -174,7 +174,7 @@ pub struct Extras {
     /// Overrides the image with one that was just built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// Additional mounts. They replace those with the same target.
+    /// Additional mounts. Each replaces any mount with the same target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<Mount>,
     /// Additional capabilities.
@@ -279,15 +279,15 @@ pub struct SkippedRun {
 pub enum SkipReason {
     /// Another run was in progress, and `concurrency` is `forbid`.
     Busy {
-        /// Its number.
+        /// Number of the run in progress.
         run: u32,
     },
     /// Another run was already queued.
     Queued {
-        /// Its number.
+        /// Number of the queued run.
         run: u32,
     },
-    /// It was missed, and `missed_fires` is `skip`.
+    /// The scheduled time was missed, and `missed_fires` is `skip`.
     Missed,
 }
 
@@ -304,30 +304,30 @@ impl fmt::Display for SkipReason {
 /// A run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Name of its job or service.
+    /// Name of the job or service.
     pub of: ServiceName,
-    /// Why it was started.
+    /// Why the run was started.
     pub cause: Cause,
-    /// Its state.
+    /// The run's state.
     pub state: RunState,
-    /// The differences from its job or service.
+    /// The differences from the job or service.
     #[serde(default, skip_serializing_if = "Variant::is_empty")]
     pub variant: Variant,
-    /// When it was created, by the coordinator's clock.
+    /// When the run was created, by the coordinator's clock.
     pub at: WallSeconds,
-    /// When it started, by its host's clock.
+    /// When the run started, by its host's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<WallSeconds>,
-    /// When it ended, by its host's clock.
+    /// When the run ended, by its host's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<WallSeconds>,
-    /// Its last host.
+    /// The run's last host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<HostId>,
-    /// Exit code of its process.
+    /// Exit code of the run's process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
-    /// Why it failed.
+    /// Why the run failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -367,12 +367,12 @@ pub enum RunState {
     Open,
     /// Exited with code 0.
     Succeeded,
-    /// It ended otherwise.
+    /// The run ended without success.
     Failed,
 }
 
 impl RunState {
-    /// Returns true if it has ended.
+    /// Returns true if the run has ended.
     pub fn is_over(self) -> bool {
         match self {
             Self::Announced | Self::Queued | Self::Open => false,

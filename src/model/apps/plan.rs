@@ -18,10 +18,10 @@ pub struct Plan {
     pub app: AppName,
     /// Increases with each plan of this app. The highest number applies.
     pub number: u64,
-    /// The coordinator that created it.
+    /// The coordinator that created the plan.
     #[serde(rename = "home")]
     pub coordinator: HostId,
-    /// The revision that it implements.
+    /// The revision that the plan implements.
     pub revision: RevisionId,
     /// Whether the app should run or be removed.
     pub intent: Intent,
@@ -75,15 +75,15 @@ pub struct Plan {
     /// Hosts to which replicas of a service failed to move.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub setbacks: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
-    /// Generations of failed moves, by service and index. They are higher than the current ones, and have to be
+    /// Generations of failed moves, by service and index. They are higher than the current generations, and have to be
     /// removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub given_up: BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     /// The last processed request of each host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub asked: BTreeMap<HostId, u64>,
-    /// Former replicas on dead hosts. If a host was only disconnected, they are still running there: it keeps them, and
-    /// they replace those started elsewhere in the meantime.
+    /// Former replicas on dead hosts. If a host was only disconnected, its replicas are still running: the host keeps
+    /// them, and they replace the replicas started elsewhere in the meantime.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub away: Vec<Assignment>,
     /// Services that are stopped or paused on request.
@@ -117,9 +117,9 @@ impl Plan {
         self.snapshot.as_ref().is_some_and(SnapshotProgress::blocks_traffic)
     }
 
-    /// Returns the assignments of a replica: outgoing ones first, then the current one.
+    /// Returns the assignments of a replica: outgoing assignments first, then the current assignment.
     pub fn of_replica(&self, replica: &ReplicaId) -> &[Assignment] {
-        // The planner keeps them sorted.
+        // The planner keeps the assignments sorted.
         let begin = self.assignments.partition_point(|a| a.replica < *replica);
         let rest = self.assignments.get(begin..).unwrap_or_default();
         let n = rest.iter().take_while(|a| a.replica == *replica).count();
@@ -134,8 +134,8 @@ impl Plan {
         rest.get(..n).unwrap_or_default()
     }
 
-    /// Returns every replica of a service that may serve: assigned ones, those still running on a disconnected host,
-    /// and one-off containers that receive its requests.
+    /// Returns every replica of a service that may serve: assigned replicas, replicas still running on a disconnected
+    /// host, and one-off containers that receive its requests.
     pub fn copies_of(&self, service: &ServiceName) -> impl Iterator<Item = &Assignment> {
         let away = self.away.iter().filter(|away| away.replica.service == *service);
         let runs = self
@@ -176,7 +176,7 @@ impl Plan {
         std::iter::once(&self.revision).chain(running).chain(former)
     }
 
-    /// Returns the current limits of a service's replicas; `None` fields mean those in the spec.
+    /// Returns the current limits of a service's replicas; `None` fields mean the limits in the spec.
     pub fn size(&self, service: &ServiceName) -> Size {
         self.sizes.get(service).map(|sizing| sizing.size).unwrap_or_default()
     }
@@ -196,38 +196,39 @@ pub struct Assignment {
     pub host: HostId,
     /// Increases each time the replica is moved or changed.
     pub generation: Generation,
-    /// The revision that contains its spec.
+    /// The revision that contains the replica's spec.
     pub revision: RevisionId,
     /// Hash of that spec.
     pub spec_hash: String,
-    /// Whether it only runs until its successor is ready, which is the same replica with a higher generation.
+    /// Whether the replica only runs until its successor is ready, which is the same replica with a higher generation.
     #[serde(default)]
     pub outgoing: bool,
-    /// Whether it exited with code 0 and must not run again, whatever happens to its host.
+    /// Whether the replica exited with code 0 and must not run again, whatever happens to its host.
     #[serde(default)]
     pub done: bool,
     /// Ids of exclusively assigned devices, by request of its container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<Vec<String>>,
-    /// Whether it runs the one-time init containers of its deployment (`pre_start`).
+    /// Whether the replica runs the one-time init containers of its deployment (`pre_start`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leads: bool,
-    /// The specs of its dependencies with `restart: true` when it was created.
+    /// The specs of the dependencies with `restart: true` when the replica was created.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub follows: BTreeMap<ServiceName, String>,
-    /// Whether it is a one-shot that has failed and used up its attempts.
+    /// Whether the replica is a one-shot that has failed and used up its attempts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub failed: bool,
-    /// Set if it keeps its container, which was created from another spec, and only receives new files.
+    /// Set if the replica keeps its container, which was created from another spec, and only receives new files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reload: Option<Reload>,
-    /// The revision of its successor, if it has to stop before that starts. Its host fetches the images first.
+    /// The successor's revision, if the replica has to stop before its successor starts. The host fetches the images
+    /// first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pulls: Option<RevisionId>,
 }
 
 impl Assignment {
-    /// Returns true if it has exited and must not run again, whatever happens to its host.
+    /// Returns true if the replica has exited and must not run again, whatever happens to its host.
     pub fn is_over(&self) -> bool {
         self.done || self.failed
     }

@@ -1,4 +1,4 @@
-//! Pods: a service and those that share its network (`network_mode: service:x`). They have the same host and
+//! Pods: a service and the services that share its network (`network_mode: service:x`). They have the same host and
 //! generation, and are replaced together.
 
 use std::borrow::Cow;
@@ -54,7 +54,7 @@ pub(crate) fn merge_pod<'a>(
             let sum = all.resources.entry(kind.clone()).or_default();
             *sum = sum.saturating_add(*amount);
         }
-        // An unknown platform means any. If there is no common one, the containers will report the error.
+        // An unknown platform means any. If there is no common platform, the containers will report the error.
         let both: BTreeSet<String> = all.offered.intersection(&more.offered).cloned().collect();
         match (all.offered.is_empty(), both.is_empty()) {
             (true, _) => all.offered.clone_from(&more.offered),

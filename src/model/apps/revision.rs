@@ -37,15 +37,16 @@ pub struct Revision {
     /// The named volumes of the deployments, by their key in the Compose file.
     #[serde(default)]
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// Its folders, and the rules that its volumes get from the cluster.
+    /// The app's folders, and the rules that its volumes get from the cluster.
     #[serde(default, skip_serializing_if = "AppData::is_empty")]
     pub data: AppData,
-    /// Its origin, shown by `muster history`.
+    /// The revision's origin, shown by `muster history`.
     pub origin: Origin,
 }
 
 impl Revision {
-    /// Returns true if it rehearses the update of another app. Any other command turns it into an ordinary app.
+    /// Returns true if the revision rehearses the update of another app. Any other command turns it into an ordinary
+    /// app.
     pub fn is_rehearsal(&self) -> bool {
         self.origin.kind() == CommandKind::Rehearsal
             && self.app.as_str().ends_with(REHEARSAL_SUFFIX)
@@ -56,7 +57,7 @@ impl Revision {
         self.deployments.get(name).or_else(|| self.jobs.get(name).map(|job| &job.deployment))
     }
 
-    /// Returns the name for the one-off containers of a service: [`run_name`], unless a service or job has that.
+    /// Returns the name for the one-off containers of a service: [`run_name`], unless a service or job has that name.
     pub fn run_name(&self, service: &ServiceName) -> ServiceName {
         let mut name = run_name(service);
         while self.deployment(&name).is_some() {
@@ -114,16 +115,16 @@ pub enum Intent {
     /// Run the app.
     #[default]
     Run,
-    /// Remove its containers and networks, but keep its volumes.
+    /// Remove the app's containers and networks, but keep its volumes.
     Remove,
-    /// Also remove its volumes.
+    /// Also remove the app's volumes.
     RemoveWithVolumes,
 }
 
 /// Who created a revision, and how.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The host with its bind mounts and local files, which is usually where `up` was run.
+    /// The host with the app's bind mounts and local files, which is usually where `up` was run.
     pub host: HostId,
     /// The command: `up`, `scale`, `down` or `rollback`.
     pub command: String,

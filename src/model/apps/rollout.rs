@@ -29,7 +29,7 @@ pub struct UpdatePolicy {
     /// What happens if more replicas fail.
     #[serde(default, skip_serializing_if = "FailureAction::is_rollback")]
     pub failure_action: FailureAction,
-    /// Number of replicas to replace first. The others follow once a user promotes the update.
+    /// Number of replicas to replace first. The other replicas follow once a user promotes the update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
     /// How long an old replica may finish pending work after it was removed from load balancing, in milliseconds;
@@ -149,15 +149,15 @@ pub struct Rollout {
     pub attempt: u32,
     /// The previous spec, for rollbacks.
     pub from: Former,
-    /// Its stage.
+    /// The rollout's stage.
     pub stage: Stage,
     /// Indices of replicas that were ready for the whole observation time.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub passed: BTreeSet<u32>,
-    /// Indices of replicas that failed before that, with the reason.
+    /// Indices of replicas that failed before the end of the observation time, with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failed: BTreeMap<u32, String>,
-    /// Why it was paused or rolled back, for users.
+    /// Why the rollout was paused or rolled back, for users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Id of the first container with the new spec that failed. Its output explains the failure.
@@ -168,14 +168,14 @@ pub struct Rollout {
 /// A previous spec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Former {
-    /// The revision that contains it.
+    /// The revision that contains the spec.
     pub revision: RevisionId,
     /// Hash of the spec.
     pub spec_hash: String,
-    /// The TCP ports on which its replicas accepted connections. Their successors are not ready before they do.
+    /// The TCP ports on which the former replicas accepted connections. New replicas are not ready until they do too.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ports: BTreeSet<u16>,
-    /// Whether its replicas kept crashing too, so that crashes say nothing about the new spec.
+    /// Whether the former replicas kept crashing too, so that crashes say nothing about the new spec.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_crashing: bool,
 }
@@ -187,7 +187,7 @@ pub struct Probation {
     pub spec_hash: String,
     /// The previous spec.
     pub from: Former,
-    /// When it ends. It stays in the plan after that, so that an idle app needs no new plan.
+    /// When the probation ends. Stays in the plan afterwards, so that an idle app needs no new plan.
     pub until: WallSeconds,
 }
 

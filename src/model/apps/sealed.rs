@@ -19,7 +19,7 @@ use crate::{Deployment, Egress, NetworkName, Revision, RevisionId, ServiceName, 
 /// An immutable revision with its id: the SHA-256 of the JSON with which it was created.
 ///
 /// Different versions of muster write different JSON for the same revision, because newer ones know more fields. The
-/// original JSON is preserved, so that all agree on its id and on the hashes of its containers. Copies share it.
+/// original JSON is preserved, so that all agree on its id and on the hashes of its containers. Clones share the JSON.
 #[derive(Debug, Clone, JsonSchema)]
 #[schemars(rename = "Revision", with = "serde_json::Map<String, serde_json::Value>")]
 #[schemars(description = "A revision of an app. Its content is internal: pass it on unchanged.")]
@@ -30,7 +30,7 @@ pub struct SealedRevision(pub(crate) Arc<Sealed>);
 pub(crate) struct Sealed {
     id: RevisionId,
     sequence: u64,
-    /// By deployment. Cached because they are expensive to compute.
+    /// Container hashes by deployment. Cached because they are expensive to compute.
     pub(crate) container_hashes: BTreeMap<ServiceName, String>,
     /// Connection draining time in milliseconds, for deployments that have one.
     drains: Vec<(ServiceName, u64)>,
@@ -84,7 +84,7 @@ struct Content {
 /// Larger revisions mostly consist of configs, which take as much memory in JSON, and time to compress.
 const PACKED_MAX: usize = 64 * 1024;
 
-/// Level of compression, as in zlib. Higher ones save next to nothing.
+/// Level of compression, as in zlib. Higher levels save next to nothing.
 const COMPRESSION_LEVEL: u8 = 6;
 
 /// The revision has fields that this version does not know and that would be lost in a changed copy.
@@ -186,12 +186,12 @@ impl SealedRevision {
         self.0.manages_data
     }
 
-    /// Returns true if it orders a move of data. Does not unpack the revision.
+    /// Returns true if the revision orders a move of data. Does not unpack the revision.
     pub fn orders_move(&self) -> bool {
         self.0.orders_move
     }
 
-    /// Returns the deployments with connection draining, and its time in milliseconds.
+    /// Returns the deployments with connection draining, and the draining time in milliseconds.
     pub fn drains(&self) -> impl Iterator<Item = (&ServiceName, u64)> {
         self.0.drains.iter().map(|(service, millis)| (service, *millis))
     }
@@ -263,7 +263,7 @@ impl SealedRevision {
         self.0.container_hashes.get(service)
     }
 
-    /// Returns the services that share the network of this one, sorted by name.
+    /// Returns the services that share the network of this service, sorted by name.
     pub fn companions(&self, service: &ServiceName) -> &[ServiceName] {
         self.content().companions.get(service).map(Vec::as_slice).unwrap_or_default()
     }
@@ -386,7 +386,7 @@ mod tests {
         value
     }
 
-    /// Serializes and parses it, as when it is sent to another host.
+    /// Serializes and parses a revision, as when it is sent to another host.
     fn round_trip(sealed: &SealedRevision) -> SealedRevision {
         serde_json::from_slice(&json(sealed)).unwrap()
     }

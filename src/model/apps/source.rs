@@ -44,9 +44,9 @@ pub struct AppSource {
     pub folders: BTreeSet<String>,
     /// Services whose image was built.
     pub built: BTreeSet<String>,
-    /// Whether it comes from the dashboard, so that no project folder may have the same files.
+    /// Whether the source comes from the dashboard, so that no project folder may have the same files.
     pub edited: bool,
-    /// The project member who stored it; `None` for an operator. Set by the agent.
+    /// The project member who stored the source; `None` for an operator. Set by the agent.
     pub member: Option<String>,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Debug for AppSource {
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SourceFile {
-    /// What the project uses it for.
+    /// What the project uses the file for.
     pub kind: SourceKind,
     /// The content in base64.
     pub content: String,
@@ -71,7 +71,8 @@ pub struct SourceFile {
     /// The text that project members get, if the file also sets variables that the app does not use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
-    /// The member who wrote such a file, and so gets all of it; empty for an operator. Set by the agent.
+    /// The member who wrote a file with `shared` text, and so gets the whole file; empty for an operator. Set by the
+    /// agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
     /// For an encrypted file, the hash of its content in the revision.
@@ -110,7 +111,7 @@ impl AppSource {
         serde_json::to_vec(self).expect("a source contains only strings, numbers and maps")
     }
 
-    /// Returns true if it is small enough to be stored.
+    /// Returns true if the source is small enough to be stored.
     pub fn fits(&self) -> bool {
         self.to_json().len() <= StoredKind::Source.kib_max() * 1024
     }

@@ -13,20 +13,20 @@ use crate::{Generation, Health, Held, NetworkName, ReplicaId, RevisionId, WallSe
 pub struct ReplicaStatus {
     /// Id of the replica.
     pub replica: ReplicaId,
-    /// Its generation.
+    /// The replica's generation.
     pub generation: Generation,
-    /// Hash of its spec.
+    /// Hash of the replica's spec.
     pub spec_hash: String,
-    /// Its phase.
+    /// The replica's phase.
     pub phase: Phase,
-    /// Result of its health check.
+    /// Result of the replica's health check.
     pub health: Health,
-    /// Whether it may receive traffic.
+    /// Whether the replica may receive traffic.
     pub ready: bool,
-    /// Its addresses by network.
+    /// The replica's addresses by network.
     #[serde(default)]
     pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
-    /// Its IPv6 addresses, by its IPv4 address on the same network.
+    /// The replica's IPv6 addresses, keyed by the IPv4 address on the same network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Number of restarts.
@@ -35,10 +35,10 @@ pub struct ReplicaStatus {
     /// Number of consecutive attempts that did not result in a stable run.
     #[serde(default)]
     pub failures: u32,
-    /// Why it is not ready, for users.
+    /// Why the replica is not ready, for users.
     #[serde(default)]
     pub reason: Option<String>,
-    /// Docker name of its container, if it exists.
+    /// Docker name of the container, if it exists.
     #[serde(default)]
     pub container: Option<String>,
     /// Start of this phase, for display.
@@ -47,13 +47,13 @@ pub struct ReplicaStatus {
     /// Time of the next attempt, for display; `None` if there is none pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<WallSeconds>,
-    /// Why its limits differ from the plan, for users.
+    /// Why the replica's limits differ from the plan, for users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_resized: Option<String>,
-    /// Exit code of its process, if it has exited.
+    /// Exit code of the replica's process, if it has exited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
-    /// Start time of its process, by the engine's clock.
+    /// Start time of the replica's process, by the engine's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<WallSeconds>,
     /// The requested state, such as stopped or paused, once the replica has reached it.
@@ -62,10 +62,10 @@ pub struct ReplicaStatus {
     /// Number of the last completed [`ContainerRequest`](crate::ContainerRequest).
     #[serde(default, skip_serializing_if = "super::hold::is_zero")]
     pub request: u64,
-    /// Whether it has anonymous volumes. Only its successor on the same host gets their data.
+    /// Whether the replica has anonymous volumes. Only a successor on the same host gets their data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_data: bool,
-    /// What happened to its container before.
+    /// What happened to the replica's container before.
     #[serde(default, skip_serializing_if = "Past::is_empty")]
     pub past: Past,
     /// Progress of [`Assignment::pulls`](crate::Assignment::pulls).
@@ -78,7 +78,7 @@ pub struct ReplicaStatus {
 pub struct PullStatus {
     /// The revision that names the images.
     pub revision: RevisionId,
-    /// Whether the host has all of them.
+    /// Whether the host has all of the images.
     #[serde(default)]
     pub done: bool,
     /// Number of failed attempts.
@@ -90,8 +90,8 @@ pub struct PullStatus {
 }
 
 impl PullStatus {
-    /// Number of attempts after which a pull has failed. The first ones may fail because the hosts with the image are
-    /// not known yet.
+    /// Number of attempts after which a pull has failed. The first attempts may fail because the hosts with the image
+    /// are not known yet.
     const ATTEMPTS_MAX: u32 = 5;
 
     /// Returns why the images are not available, once further attempts are unlikely to help.
@@ -106,19 +106,19 @@ impl PullStatus {
 pub enum Phase {
     /// Assigned to its host, but not started yet.
     Pending,
-    /// Its image is being fetched.
+    /// The replica's image is being fetched.
     Pulling,
-    /// Its container is being created or started.
+    /// The replica's container is being created or started.
     Starting,
-    /// Its process is running.
+    /// The replica's process is running.
     Running,
-    /// It is being stopped.
+    /// The replica is being stopped.
     Stopping,
-    /// It exited with code 0 and will not run again.
+    /// The replica exited with code 0 and will not run again.
     Completed,
-    /// It exited and will not run again, or it cannot be created.
+    /// The replica exited and will not run again, or it cannot be created.
     Failed,
-    /// It exited and will be restarted after a delay.
+    /// The replica exited and will be restarted after a delay.
     Backoff,
 }
 
@@ -131,17 +131,17 @@ pub struct Past {
     /// When the container was created, by the engine's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created: Option<WallSeconds>,
-    /// When its process exited, by the engine's clock; `None` while it is running.
+    /// When the process exited, by the engine's clock; `None` while it is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<WallSeconds>,
-    /// Exit code of its previous process, if it was restarted since.
+    /// Exit code of the previous process, if the container was restarted since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_exit: Option<i64>,
-    /// Whether a person has stopped it with Docker, so that it stays stopped.
+    /// Whether a person has stopped the container with Docker, so that it stays stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped_by_hand: bool,
-    /// Whether its health is only `starting` because its ports do not accept connections yet. Docker does not check its
-    /// health.
+    /// Whether the health is only `starting` because the ports do not accept connections yet. Docker runs no health
+    /// check for the container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_ports: bool,
     /// The first TCP port that the container exposes.
@@ -153,19 +153,19 @@ pub struct Past {
     /// The TCP ports that muster has stopped waiting for.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub closed_ports: BTreeSet<u16>,
-    /// Whether it is unhealthy, but may still be starting. It is neither restarted nor rolled back for that.
+    /// Whether the replica is unhealthy, but may still be starting. This causes neither a restart nor a rollback.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_start_period: bool,
-    /// Whether its health check needs a program that the container does not have.
+    /// Whether the health check needs a program that the container does not have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub check_cannot_run: bool,
-    /// Whether it has never been ready, apart from moments before a crash.
+    /// Whether the replica has never been ready, apart from moments before a crash.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_ready: bool,
 }
 
 impl Past {
-    /// Returns true if it only counts as ready because muster has stopped waiting for all of its ports.
+    /// Returns true if the replica only counts as ready because muster has stopped waiting for all of its ports.
     pub fn listens_nowhere(&self) -> bool {
         self.open_ports.is_empty() && !self.closed_ports.is_empty()
     }

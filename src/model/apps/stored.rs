@@ -35,7 +35,7 @@ pub enum StoredKind {
     /// Everybody with access to the cluster can read its content.
     #[default]
     Config,
-    /// Only containers and operators can read its content.
+    /// Only containers and operators can read the content.
     Secret,
     /// A secret for interpolation, see [`variable_name`].
     Variable,
@@ -45,7 +45,7 @@ pub enum StoredKind {
     Login,
     /// The digest to which a tag is pinned. Managed by agents.
     Image,
-    /// [`BackupSettings`](crate::BackupSettings). Only agents can read them.
+    /// [`BackupSettings`](crate::BackupSettings). Only agents can read the settings.
     Backup,
     /// Settings for sites, and the keys of the accounts and CAs that issue their certificates. Only
     /// agents can read them.
@@ -114,7 +114,7 @@ impl StoredKind {
         }
     }
 
-    /// Maximum size of the content in KiB. Those of configs and secrets are as in Docker Swarm.
+    /// Maximum size of the content in KiB. The limits for configs and secrets are as in Docker Swarm.
     pub fn kib_max(self) -> usize {
         match self {
             Self::Config => 1000,
@@ -149,9 +149,9 @@ impl fmt::Display for StoredKind {
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 pub struct StoredName {
-    /// Its kind. A config and a secret may have the same name.
+    /// The object's kind. A config and a secret may have the same name.
     pub kind: StoredKind,
-    /// Its name, as in the `name` of a Compose file.
+    /// The object's name, as in the `name` of a Compose file.
     pub name: String,
 }
 
@@ -311,8 +311,8 @@ impl TryFrom<String> for PieceKey {
 }
 
 /// A part of a stored config or secret: a register that any member may write in a record of its own. The first part
-/// with the highest number applies, then that of the highest writer. The other parts of that writer with the same
-/// number belong to it.
+/// with the highest number applies, then the first part of the highest writer. That writer's other parts with the same
+/// number belong to the same object.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Piece {
     /// One more than the winning number when this was written.
@@ -353,7 +353,8 @@ pub struct StoredInfo {
 pub struct StoredChange {
     /// Kind and name.
     pub name: StoredName,
-    /// Its description and its content in base64; `None` removes it. [`StoredInfo::pieces`] is set when it is stored.
+    /// The object's description and its content in base64; `None` removes the object. [`StoredInfo::pieces`] is set
+    /// when the object is stored.
     pub file: Option<(StoredInfo, String)>,
 }
 

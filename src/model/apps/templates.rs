@@ -1,6 +1,5 @@
 //! Templates such as `{{.Task.Slot}}`, which give each replica texts of its own: names of volumes, environment
-//! variables and others. They have the syntax of Go's `text/template`, and the values and meaning of those of Docker
-//! Swarm.
+//! variables and others. The syntax is that of Go's `text/template`; values and meaning are as in Docker Swarm.
 
 mod functions;
 
@@ -16,7 +15,7 @@ use crate::ServiceName;
 
 /// Objects that templates can use.
 const OBJECTS: [&str; 3] = ["Service", "Node", "Task"];
-/// Stands for each value of a host that is not known yet. No volume can have it in its name.
+/// Stands for each value of a host that is not known yet. No volume name can contain this text.
 pub(crate) const ANY_HOST: &str = "<host>";
 /// Maximum size of a text in bytes. Linux allows no longer environment variables.
 pub(crate) const TEXT_MAX: usize = 128 << 10;
@@ -30,7 +29,7 @@ const REPEATED_MAX: u64 = 1 << 20;
 pub struct Templates {
     /// The service in the Compose file. Replicas of `muster run` have another name.
     pub service: ServiceName,
-    /// The number that all containers have, such as the runs of a job; `None` means that of the replica.
+    /// The number that all containers have, such as the runs of a job; `None` means the replica's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot: Option<u32>,
     /// `deploy.labels`, if a template uses them.
@@ -69,7 +68,7 @@ pub fn is_of_any_host(name: &str) -> bool {
 }
 
 impl TemplateValues {
-    /// Fills in the templates in a text. Leaves it unchanged if it has none, or if they are for another program.
+    /// Fills in the templates in a text. Leaves the text unchanged if it has no templates, or only another program's.
     pub fn fill<'t>(&self, text: &'t str) -> Cow<'t, str> {
         match self.read(text) {
             Some(Ok(filled)) => Cow::Owned(filled),
@@ -91,7 +90,7 @@ impl TemplateValues {
             .funcs(functions(room))
             .parse(text)?;
         if !template.templates().is_empty() {
-            // They could call one another without end.
+            // Nested templates could call one another without end.
             return Err(TemplateError::Exec("`define` and `block` are not supported".to_owned()));
         }
         let mut filled = BoundedString { text: String::new(), room };
@@ -129,7 +128,7 @@ impl TemplateValues {
     }
 }
 
-/// Returns the templates in a text that use values of a replica. Ignores those for programs in the container.
+/// Returns the templates in a text that use values of a replica. Ignores templates for programs in the container.
 pub fn placeholders(text: &str) -> Vec<&str> {
     let mut rest = text;
     let parts = std::iter::from_fn(|| {

@@ -18,10 +18,10 @@ use crate::{
 pub struct HostWanted {
     /// One more than the number of the previous value.
     pub number: u64,
-    /// Whether it accepts replicas.
+    /// Whether the host accepts replicas.
     #[serde(default)]
     pub availability: Availability,
-    /// All of its labels; `None` means those from `init` or `join`.
+    /// All labels of the host; `None` means the labels from `init` or `join`.
     #[serde(default)]
     pub labels: Option<BTreeMap<String, String>>,
 }
@@ -31,151 +31,155 @@ pub struct HostWanted {
 pub struct HostFacts {
     /// Name of the host. Normally unique.
     pub name: String,
-    /// Current UDP address of its agent.
+    /// Current UDP address of the host's agent.
     pub address: SocketAddr,
-    /// Its subnet of the pool, which contains the addresses of its containers and resolver.
+    /// The host's subnet of the pool, which contains the addresses of its containers and resolver.
     #[serde(rename = "slice")]
     pub subnet: Ipv4Net,
     /// Labels for `node.labels.X`, unless [`HostWanted`] overrides them.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Whether it accepts new replicas, unless [`HostWanted`] overrides it.
+    /// Whether the host accepts new replicas, unless [`HostWanted`] overrides it.
     #[serde(default)]
     pub availability: Availability,
-    /// Its CPU and memory.
+    /// The host's CPU and memory.
     pub capacity: Capacity,
     /// Platform such as `linux/amd64`.
     pub platform: String,
     /// Docker's version; empty if Docker does not respond.
     #[serde(default)]
     pub engine_version: String,
-    /// Version of its agent.
+    /// Version of the host's agent.
     #[serde(default)]
     pub agent_version: String,
-    /// Git commit that its agent was built from. Empty if the agent is older, or was built without Git.
+    /// Git commit that the host's agent was built from. Empty if the agent is older, or was built without Git.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub agent_commit: String,
     /// Whether Docker's disk has no space for another image.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
-    /// Whether its agent cannot write to its disk.
+    /// Whether the agent cannot write to its disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub store_failing: bool,
-    /// Whether it coordinates no apps as long as another host can, because its disk rejects its decisions. Older agents
-    /// never set this, and coordinate apps anyway.
+    /// Whether the host coordinates no apps as long as another host can, because its disk rejects its decisions. Older
+    /// agents never set this, and coordinate apps anyway.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub steps_aside: bool,
-    /// Parts of the state that its agent cannot read or process. Each completes a sentence that starts with the agent.
+    /// Parts of the state that the host's agent cannot read or process. Each completes a sentence that starts with the
+    /// agent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub state_problems: Vec<String>,
-    /// Whether it moves to another subnet if a host with a higher id has the same one. Older agents never do.
+    /// Whether the host moves to another subnet if a host with a higher id has the same subnet. Older agents never do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "yields_slice")]
     pub yields_subnet: bool,
-    /// Whether it can update the files of running containers (`x-reload`). Older agents replace the containers.
+    /// Whether the host can update the files of running containers (`x-reload`). Older agents replace the containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reloads: bool,
-    /// Whether it can stop, pause and restart containers for users. Older agents ignore such requests.
+    /// Whether the host can stop, pause and restart containers for users. Older agents ignore such requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds: bool,
-    /// Whether it supports all settings of [`Extras`](crate::Extras). Older agents ignore some of them.
+    /// Whether the host supports all settings of [`Extras`](crate::Extras). Older agents ignore some of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runs_extras: bool,
-    /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
+    /// Whether the host fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub templates: bool,
-    /// Whether it knows the metric `concurrency`. Older agents cannot read a revision with it.
+    /// Whether the host knows the metric `concurrency`. Older agents cannot read a revision with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scales_on_concurrency: bool,
-    /// Whether it resolves [secret variables](crate::SecretVariables). Older agents leave the references as they are.
+    /// Whether the host resolves [secret variables](crate::SecretVariables). Older agents leave the references as they
+    /// are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secret_variables: bool,
-    /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
+    /// Whether the host can keep standby copies of volumes (`x-standby`), and continue from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standbys: bool,
-    /// Whether it completes the move of a volume that no container mounts.
+    /// Whether the host completes the move of a volume that no container mounts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub completes_moves: bool,
-    /// Whether it takes part in [synchronous replication](crate::HostSync).
+    /// Whether the host takes part in [synchronous replication](crate::HostSync).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub syncs: bool,
-    /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
+    /// Whether the host sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
-    /// Whether it serves Docker sockets that show the cluster (`x-docker-api`).
+    /// Whether the host serves Docker sockets that show the cluster (`x-docker-api`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub docker_api: bool,
-    /// Whether it connects containers to `macvlan` and `ipvlan` networks.
+    /// Whether the host connects containers to `macvlan` and `ipvlan` networks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lan_networks: bool,
-    /// Whether it runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the tag.
+    /// Whether the host runs the image that a tag is [pinned](crate::ImagePin) to. Older agents run whichever has the
+    /// tag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pins_images: bool,
-    /// Whether it fetches images for [`Assignment::pulls`](crate::Assignment::pulls). Older agents ignore that.
+    /// Whether the host fetches images for [`Assignment::pulls`](crate::Assignment::pulls). Older agents ignore that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pulls_first: bool,
-    /// Whether it keeps [automatically updated](crate::ImageSource) images when a Compose file is deployed again.
+    /// Whether the host keeps [automatically updated](crate::ImageSource) images when a Compose file is deployed again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub updates_images: bool,
-    /// Whether it treats folders and anonymous volumes like named volumes.
+    /// Whether the host treats folders and anonymous volumes like named volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub manages_folders: bool,
-    /// Whether it copies all data of an app on one host together, and knows [anchors](crate::AppData::anchors).
+    /// Whether the host copies all data of an app on one host together, and knows [anchors](crate::AppData::anchors).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub merges_data: bool,
-    /// Whether it moves data by the protocol in [`HostMoves`](crate::HostMoves).
+    /// Whether the host moves data by the protocol in [`HostMoves`](crate::HostMoves).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub commits_moves: bool,
-    /// Whether it saves the definitions of apps in backups, and restores apps from them.
+    /// Whether the host saves the definitions of apps in backups, and restores apps from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub saves_apps: bool,
-    /// Whether it supports snapshots and rehearsals.
+    /// Whether the host supports snapshots and rehearsals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_snapshots: bool,
-    /// Whether it enforces [`Egress`](crate::Egress). The containers of older agents reach everything.
+    /// Whether the host enforces [`Egress`](crate::Egress). The containers of older agents reach everything.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricts_egress: bool,
-    /// Whether it knows [preferred hosts](crate::PreferredHost), and fetches data that has failed over.
+    /// Whether the host knows [preferred hosts](crate::PreferredHost), and fetches data that has failed over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fails_back: bool,
-    /// Whether it knows the accounts of single sign-on. Older agents do not block those of a person who is removed.
+    /// Whether the host knows the accounts of single sign-on. Older agents do not block the accounts of a person who is
+    /// removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub signs_in: bool,
-    /// Whether it serves sites (`x-ingress`).
+    /// Whether the host serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
-    /// Whether its ingress applies named middlewares and rate limits.
+    /// Whether the host's ingress applies named middlewares and rate limits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub middlewares: bool,
-    /// Why its ingress does not serve sites completely.
+    /// Why the host's ingress does not serve sites completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
-    /// Whether it can send alerts.
+    /// Whether the host can send alerts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub alerts: bool,
-    /// Whether it reports the usage of its machine, and supports the thresholds and heartbeats of channels.
+    /// Whether the host reports the usage of its machine, and supports the thresholds and heartbeats of channels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reports_usage: bool,
-    /// Whether its kernel supports SCTP.
+    /// Whether the host's kernel supports SCTP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sctp: bool,
-    /// Its IPv4 addresses outside the pool, if it accepts packets from clients outside the cluster with their own
-    /// source address. `None` if other hosts have to translate the source.
+    /// The host's IPv4 addresses outside the pool, if it accepts packets from clients outside the cluster with their
+    /// own source address. `None` if other hosts have to translate the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
-    /// Its status for each floating address. Older agents report none.
+    /// The host's status for each floating address. Older agents report none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub floating: FloatingStatuses,
-    /// Its place in the network.
+    /// The host's place in the network.
     #[serde(default, skip_serializing_if = "Location::is_empty")]
     pub location: Location,
-    /// Whether its containers get IPv6 addresses on networks with `enable_ipv6`.
+    /// Whether the host's containers get IPv6 addresses on networks with `enable_ipv6`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ipv6: bool,
-    /// Its devices and generic resources.
+    /// The host's devices and generic resources.
     #[serde(default, skip_serializing_if = "Inventory::is_empty")]
     pub inventory: Inventory,
-    /// The CA that it uses; `None` for older agents that only know the first one.
+    /// The CA that the host uses; `None` for older agents that only know the first CA.
     #[serde(default)]
     pub authority: Option<AuthorityId>,
     /// muster's volumes on this host by Docker name, and its managed folders by path.
@@ -184,17 +188,17 @@ pub struct HostFacts {
     /// Anonymous volumes of first replicas, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub anonymous_volumes: BTreeMap<String, AnonymousVolume>,
-    /// Managed paths that it can neither send nor receive, each with a reason such as `already exists`.
+    /// Managed paths that the host can neither send nor receive, each with a reason such as `already exists`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_paths: BTreeMap<String, String>,
-    /// Volumes and paths that its replicas need and its disks lack. The host still owns them, so `volumes` keeps listing
-    /// them.
+    /// Volumes and paths that the host's replicas need and its disks lack. The host still owns them, so `volumes` keeps
+    /// listing them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_data: BTreeMap<String, DataLoss>,
     /// All references of the images on this host. Other hosts can fetch them from here.
     #[serde(default)]
     pub images: BTreeSet<String>,
-    /// The same by version, including images whose tag has moved on.
+    /// The host's images by version, including those whose tag has moved on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_versions: ImageVersions,
     /// The address block of each network, by app and network.
@@ -203,7 +207,7 @@ pub struct HostFacts {
     /// Networks of removed apps that Docker refuses to delete, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stuck_networks: BTreeMap<String, AppName>,
-    /// Its boot state.
+    /// The host's boot state.
     #[serde(default, skip_serializing_if = "BootState::is_unknown")]
     pub boot: BootState,
 }
@@ -213,7 +217,7 @@ pub struct HostFacts {
 pub struct DataLoss {
     /// Completes a sentence that begins with the name, such as `has disappeared`.
     pub reason: String,
-    /// Whether a person has deleted or replaced it, so that no standby copy may take over by itself.
+    /// Whether a person has deleted or replaced the data, so that no standby copy may take over by itself.
     pub is_deliberate: bool,
 }
 
@@ -225,12 +229,12 @@ impl DataLoss {
 }
 
 impl HostFacts {
-    /// Returns true if it has a volume or a managed folder.
+    /// Returns true if the host has a volume or a managed folder.
     pub fn has_volume(&self, name: &str) -> bool {
         self.volumes.contains(name) || self.anonymous_volumes.contains_key(name)
     }
 
-    /// Returns true if it has the image with a normalized reference.
+    /// Returns true if the host has the image with a normalized reference.
     pub fn has_image(&self, reference: &str) -> bool {
         match ImageVersion::split(reference) {
             Some((_, version)) => self.image_versions.contains_key(&version),
@@ -307,9 +311,9 @@ impl HostFacts {
 /// Identifies a CA of the cluster. The higher number takes precedence, then the higher fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AuthorityId {
-    /// Its number: 1 for the first one.
+    /// The CA's number, starting at 1.
     pub number: u64,
-    /// SHA-256 of its certificate, in hexadecimal.
+    /// SHA-256 of the CA's certificate, in hexadecimal.
     pub fingerprint: String,
 }
 
@@ -317,24 +321,24 @@ pub struct AuthorityId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Availability {
-    /// It accepts replicas.
+    /// The host accepts replicas.
     #[default]
     Active,
-    /// It does not, and its replicas move to other hosts.
+    /// The host accepts no replicas, and its replicas move to other hosts.
     Drain,
 }
 
-/// Liveness of a host as seen by another one.
+/// Liveness of a host as seen by another host.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Liveness {
-    /// It responds.
+    /// The host responds.
     Alive,
-    /// It has not responded recently, and its replicas receive no new traffic.
+    /// The host has not responded recently, and its replicas receive no new traffic.
     Suspect,
-    /// It is considered dead, and its replicas move to other hosts.
+    /// The host is considered dead, and its replicas move to other hosts.
     Dead,
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AppName, StoredKind, StoredName, sha256_hex};
 
-/// Role of a person in a project. Later ones include the permissions of earlier ones.
+/// Role of a person in a project. Later roles include the permissions of earlier roles.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]

@@ -32,7 +32,7 @@ const UNREPORTED: [&str; 26] = [
     "zero",
 ];
 
-/// Returns true if a host that has this clean path reports it.
+/// Returns true for a device that hosts report. `path` must be normalized.
 pub fn is_reported_device(path: &str) -> bool {
     let name =
         relative_to(path, "/dev").and_then(|rest| rest.split('/').next()).unwrap_or_default();

@@ -15,25 +15,25 @@ pub struct Container {
     pub id: String,
     /// The container's name, without the leading slash.
     pub name: String,
-    /// Its replica id, from its labels.
+    /// The replica id, from the container's labels.
     pub replica: ReplicaId,
-    /// Its generation, from its labels.
+    /// The generation, from the container's labels.
     pub generation: Generation,
-    /// Hash of the spec from which it was created, from its labels.
+    /// Hash of the spec from which the container was created, from its labels.
     pub spec_hash: String,
-    /// Hash of the spec whose files it received later. Empty while they are being written.
+    /// Hash of the spec whose files the container received later. Empty while they are being written.
     pub files: Option<String>,
-    /// Its state.
+    /// The container's state.
     pub state: ContainerState,
-    /// Result of its health check.
+    /// Result of the container's health check.
     pub health: Health,
-    /// Its health check, from the Compose file or its image.
+    /// The health check, from the Compose file or the image.
     pub check: Option<EngineCheck>,
-    /// Its addresses by Docker network name.
+    /// The container's addresses by Docker network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
-    /// Its IPv6 addresses, by its IPv4 address on the same network.
+    /// The container's IPv6 addresses, keyed by the IPv4 address on the same network.
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
-    /// The image reference from which it was created.
+    /// The image reference from which the container was created.
     pub image: String,
     /// Last start by the engine's clock in nanoseconds since 1970; 0 means never. Can be used to order containers of
     /// one engine, and for display.
@@ -42,31 +42,31 @@ pub struct Container {
     pub created: i64,
     /// Last exit by the engine's clock in nanoseconds since 1970; 0 means never.
     pub ended: i64,
-    /// Whether it exited after Docker was asked to stop it, by muster or by a person.
+    /// Whether the container exited after Docker was asked to stop it, by muster or by a person.
     pub was_stopped: bool,
     /// Name or id of the container whose network it shares.
     pub joins: Option<String>,
-    /// Ids of exclusively assigned devices, from its labels.
+    /// Ids of exclusively assigned devices, from the container's labels.
     pub devices: BTreeSet<String>,
-    /// Index of an init container, from its labels; `None` for the replica's main container.
+    /// Index of an init container, from the labels; `None` for the replica's main container.
     pub step: Option<u32>,
-    /// Its `pre_stop` hooks, from its labels.
+    /// The `pre_stop` hooks, from the container's labels.
     pub farewell: Option<PreStopHooks>,
-    /// Its current limits.
+    /// The container's current limits.
     pub limits: Limits,
-    /// The first TCP port that it exposes, by its image or the Compose file.
+    /// The first TCP port that the container exposes, by its image or the Compose file.
     pub exposes: Option<u16>,
-    /// Set while it runs on a `macvlan` or `ipvlan` network.
+    /// Set while the container runs on a `macvlan` or `ipvlan` network.
     pub lan: Option<LanRoutes>,
 }
 
 impl Container {
-    /// Returns the last run of its health check, if it is unhealthy.
+    /// Returns the last run of the health check, if the container is unhealthy.
     pub fn check_failure(&self) -> Option<&CheckFailure> {
         self.check.as_ref()?.failure.as_ref()
     }
 
-    /// Returns the hash of the spec whose files it has.
+    /// Returns the hash of the spec whose files the container has.
     pub fn files_of(&self) -> &str {
         self.files.as_ref().unwrap_or(&self.spec_hash)
     }
@@ -88,9 +88,9 @@ pub struct EngineCheck {
 /// A failed run of an [`EngineCheck`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckFailure {
-    /// Its end by the engine's clock, in nanoseconds since 1970.
+    /// End of the check by the engine's clock, in nanoseconds since 1970.
     pub ended: i64,
-    /// Its output.
+    /// The check's output.
     pub output: String,
     /// Whether the container lacks a program that the check needs.
     pub cannot_run: bool,
@@ -101,27 +101,27 @@ pub struct CheckFailure {
 pub enum ContainerState {
     /// Created but never started.
     Created,
-    /// Its process is running.
+    /// The container's process is running.
     Running,
     /// Paused by a user.
     Paused,
-    /// The engine is restarting or removing it.
+    /// The engine is restarting or removing the container.
     Changing,
-    /// Its process has exited.
+    /// The container's process has exited.
     Exited {
         /// Exit code.
         code: i64,
-        /// Whether it was killed because it ran out of memory.
+        /// Whether the process was killed because it ran out of memory.
         oom_killed: bool,
     },
-    /// The engine can neither start nor remove it.
+    /// The engine can neither start nor remove the container.
     Dead,
-    /// Its process is gone, and the engine does not respond, so the exit code is unknown.
+    /// The container's process is gone, and the engine does not respond, so the exit code is unknown.
     Lost,
 }
 
 impl ContainerState {
-    /// Returns the exit code, or `None` if it has not exited.
+    /// Returns the exit code, or `None` if the container has not exited.
     pub fn exit_code(&self) -> Option<i64> {
         match self {
             Self::Exited { code, .. } => Some(*code),

@@ -21,7 +21,7 @@ const SAMPLE_YEARS: [i16; 2] = [2024, 2025];
 pub(super) struct Search {
     pub(super) pattern: CronPattern,
     pub(super) zone: TimeZone,
-    /// Whether it has one time of day. That is due once even if the clock skips or repeats it.
+    /// Whether the schedule has a single time of day. That time is due once even if the clock skips or repeats it.
     is_fixed: bool,
     hours: Vec<u16>,
     minutes: Vec<u16>,
@@ -90,7 +90,8 @@ impl Search {
         None
     }
 
-    /// Returns the instant of a local time: the first if the clock repeats it, and the end of the gap if it skips it.
+    /// Returns the instant of a local time: the first instant of a repeated time, or the end of the gap for a skipped
+    /// time.
     fn once(&self, local: i64) -> Option<i64> {
         let civil = Offset::UTC.to_datetime(timestamp(local)?);
         let instant = |offset: Offset| local - i64::from(offset.seconds());

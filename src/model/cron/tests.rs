@@ -185,7 +185,7 @@ fn clock_jump_fires_once_and_correction_suppresses_nothing() {
     let (back, found) = due(&minutely, Some(after), WallSeconds(610));
     assert_eq!((back.until, found), (WallSeconds(610), None));
     assert!(due(&minutely, Some(back), WallSeconds(661)).1.is_some());
-    // If it is set back by less, no time is due again.
+    // If the clock is set back by less, no time is due again.
     let ahead = Some(Fired { until: WallSeconds(3_600), next: Some(WallSeconds(7_200)) });
     assert_eq!(due(&hourly, ahead, WallSeconds(3_000)).1, None);
     assert_eq!(due(&hourly, ahead, WallSeconds(3_700)).1, None);

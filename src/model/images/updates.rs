@@ -26,7 +26,7 @@ const OPT_OUT_LABELS: [(&str, bool); 5] = [
     ("wud.watch", false),
 ];
 
-/// How far a policy updates an image. Each level includes the lower ones.
+/// How far a policy updates an image. Each level includes the lower levels.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -52,7 +52,7 @@ impl UpdateLevel {
         ("minor", Self::Minor),
     ];
 
-    /// Returns its name.
+    /// Returns the name of the level.
     pub fn as_str(self) -> &'static str {
         Self::ALL[self as usize].0
     }
@@ -84,12 +84,12 @@ pub struct UpdateRules {
 }
 
 impl UpdateRules {
-    /// Returns true if it inherits everything.
+    /// Returns true if the rules inherit everything.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Fills in what it omits from `outer`.
+    /// Fills in omitted rules from `outer`.
     #[must_use]
     pub fn or(&self, outer: &Self) -> Self {
         Self {
@@ -116,27 +116,27 @@ pub struct ImageSource {
 /// The image that a user deployed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OriginalImage {
-    /// Its reference.
+    /// The image's reference.
     pub image: String,
-    /// Its pin.
+    /// The image's pin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pin: Option<ImagePin>,
 }
 
 impl ContainerSpec {
-    /// Returns the source of its image, unless that is the Compose file.
+    /// Returns the source of the image, unless that is the Compose file.
     pub fn image_source(&self) -> Option<ImageSource> {
         serde_json::from_str(self.labels.get(IMAGE_SOURCE_LABEL)?).ok()
     }
 
-    /// Sets or removes the source of its image.
+    /// Sets or removes the source of the image.
     pub fn set_image_source(&mut self, source: Option<&ImageSource>) {
         self.labels.remove(IMAGE_SOURCE_LABEL);
         let json = source.map(|source| serde_json::to_string(source).expect("it has only strings"));
         self.labels.extend(json.map(|json| (IMAGE_SOURCE_LABEL.to_owned(), json)));
     }
 
-    /// Returns true if a policy has chosen its image.
+    /// Returns true if a policy has chosen the image.
     pub fn is_auto_updated(&self) -> bool {
         self.image_source().is_some_and(|source| source.original.is_some())
     }
@@ -150,7 +150,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Returns the time between checks for a new digest, if its `pull_policy` has one.
+    /// Returns the time between checks for a new digest, if the `pull_policy` sets an interval.
     pub fn pull_interval(&self) -> Option<Duration> {
         self.labels.get(PULL_INTERVAL_LABEL)?.parse().ok().map(Duration::from_secs)
     }

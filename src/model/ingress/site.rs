@@ -14,21 +14,21 @@ pub const WEB_PORTS: [u16; 2] = [80, 443];
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BehindProxy {
-    /// All hosts, including future ones.
+    /// All hosts, including future hosts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub everywhere: bool,
-    /// Otherwise, these hosts.
+    /// The affected hosts, unless `everywhere` is set.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub hosts: BTreeSet<HostId>,
 }
 
 impl BehindProxy {
-    /// Returns true if it includes no host.
+    /// Returns true if the setting includes no host.
     pub fn is_empty(&self) -> bool {
         !self.everywhere && self.hosts.is_empty()
     }
 
-    /// Returns true if it includes this host.
+    /// Returns true if the setting includes this host.
     pub fn includes(&self, host: &HostId) -> bool {
         self.everywhere || self.hosts.contains(host)
     }
@@ -51,7 +51,7 @@ impl Sites {
         all.filter(|at| *at.ip() == address).map(SocketAddrV4::port).collect()
     }
 
-    /// Removes the closed routes that share no host name with an open one. They need neither ports nor certificates.
+    /// Removes the closed routes that share no host name with an open route. They need neither ports nor certificates.
     /// Routes with a problem stay, since they open again once it is solved.
     pub fn without_idle_guards(mut self) -> Self {
         let routes = || self.routes.iter().map(|site| &site.route);
@@ -90,7 +90,7 @@ pub struct SiteRoute {
     pub app: AppName,
     /// The service.
     pub service: ServiceName,
-    /// What it gets.
+    /// The requests that the service gets.
     pub route: Route,
     /// Ready replicas by number, with the address in the cluster. An empty list means that none is ready.
     pub replicas: BTreeMap<u32, SocketAddrV4>,
@@ -100,7 +100,7 @@ pub struct SiteRoute {
     /// See [`Autoscale::requests_max`](crate::Autoscale::requests_max).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_max: Option<u32>,
-    /// Addresses of other services that its filters name, by host and port.
+    /// Addresses of other services that the route's filters name, by host and port.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub others: BTreeMap<String, Vec<SocketAddrV4>>,
 }

@@ -1,4 +1,4 @@
-//! Revisions that only a request to the API can contain. Those from Compose files are tested with the command line.
+//! Revisions that only a request to the API can contain. Revisions from Compose files are tested with the command line.
 
 use super::*;
 use crate::testing::{bind, deployment, revision};

@@ -98,7 +98,7 @@ fn aliases(deployment: &Deployment) -> impl Iterator<Item = &String> {
     deployment.networks.values().flat_map(|attachment| &attachment.aliases)
 }
 
-/// Returns the texts that are filled in for each replica, except for those of volumes.
+/// Returns the texts that are filled in for each replica, except for the texts of volumes.
 fn template_texts(deployment: &Deployment) -> Vec<&String> {
     let mut texts: Vec<&String> = aliases(deployment).collect();
     for container in deployment.containers() {

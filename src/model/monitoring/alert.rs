@@ -14,16 +14,16 @@ const ID_LENGTH: usize = 24;
 /// A problem that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alert {
-    /// Its type.
+    /// The alert's type.
     pub kind: AlertKind,
-    /// What it concerns, such as a host name or `app/service`.
+    /// What the alert concerns, such as a host name or `app/service`.
     pub subject: String,
     /// Description for users.
     pub message: String,
 }
 
 impl Alert {
-    /// Returns its id, which does not depend on the message.
+    /// Returns the alert's id, which does not depend on the message.
     pub fn id(&self) -> String {
         let mut id = sha256_hex(format!("{}/{}", self.kind.as_str(), self.subject).as_bytes());
         id.truncate(ID_LENGTH);
@@ -51,12 +51,12 @@ pub enum AlertKind {
     BackupFailing,
     /// A user is testing a channel.
     Test,
-    /// The weekly report lists a newer image. It is never stored, as older versions could not read it.
+    /// The weekly report lists a newer image. This kind is never stored, as older versions could not read it.
     ImageOutdated,
 }
 
 impl AlertKind {
-    /// Returns its name in JSON.
+    /// Returns the name in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::HostDown => "host_down",
@@ -87,7 +87,7 @@ pub struct OpenAlert {
 /// Where alerts are sent, and when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Channel {
-    /// Who receives them.
+    /// Who receives the alerts.
     pub receiver: Receiver,
     /// Delay before a problem is reported, in seconds.
     pub after_seconds: u64,
@@ -97,12 +97,13 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// Returns true if it gets heartbeats instead of messages.
+    /// Returns true if the channel gets heartbeats instead of messages.
     pub fn is_heartbeat(&self) -> bool {
         matches!(self.receiver, Receiver::Heartbeat { .. })
     }
 
-    /// Returns true if agents without [`reports_usage`](crate::HostFacts::reports_usage) would ignore some of it.
+    /// Returns true if agents without [`reports_usage`](crate::HostFacts::reports_usage) would ignore some of the
+    /// channel's settings.
     pub fn needs_current_agents(&self) -> bool {
         self.is_heartbeat() || !self.thresholds.is_empty()
     }
@@ -139,7 +140,7 @@ pub enum HostResource {
 pub struct Threshold {
     /// Usage must be above this, from 1 to 99.
     pub percent: u8,
-    /// How long it must stay there, in seconds.
+    /// How long usage must stay at the threshold, in seconds.
     pub for_seconds: u32,
 }
 
@@ -163,12 +164,12 @@ impl Threshold {
 pub enum Receiver {
     /// A server that accepts JSON.
     Webhook {
-        /// Its URL.
+        /// The receiver's URL.
         url: String,
     },
     /// A topic of an ntfy server.
     Ntfy {
-        /// Its URL.
+        /// The receiver's URL.
         url: String,
     },
     /// Email.
@@ -182,12 +183,12 @@ pub enum Receiver {
     },
     /// A program that gets JSON on its standard input.
     Command {
-        /// Its path on every host.
+        /// The program's path on every host.
         program: String,
     },
     /// A monitoring service that gets regular requests instead of alerts, and notices when they stop.
     Heartbeat {
-        /// Its URL.
+        /// The receiver's URL.
         url: String,
     },
 }

@@ -47,8 +47,8 @@ impl ProjectEgress {
     }
 }
 
-/// Which containers of a host may reach more than the internet. It lists those, so that new ones are restricted until
-/// they are known. Senders are identified by their bridge, since they can forge their address.
+/// Which containers of a host may reach more than the internet. Listing the exceptions keeps new containers restricted
+/// until they are known. Senders are identified by their bridge, since they can forge their address.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EgressIntent {
     /// Bridges whose containers are all unrestricted.

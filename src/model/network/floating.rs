@@ -63,13 +63,13 @@ pub enum FloatingRole {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FloatingPriority {
-    /// It serves everything.
+    /// The host answers for all published ports and sites.
     Normal,
-    /// It is drained, or its ingress has a problem.
+    /// The host is drained, or its ingress has a problem.
     LastResort,
-    /// It takes no address, but keeps one until there is a successor. For example, its agent is stopping.
+    /// The host takes no address, but keeps one until there is a successor. For example, its agent is stopping.
     Yielding,
-    /// It cannot have the address.
+    /// The host cannot have the address.
     #[default]
     #[serde(other)]
     Ineligible,

@@ -42,12 +42,12 @@ pub struct NetworkIntent {
     /// route, so the source address often belongs to a network that the receiver is not on.
     pub containers: BTreeSet<BTreeSet<Ipv4Addr>>,
     /// Addresses from which containers of this host may reach destinations outside the cluster: the blocks of networks
-    /// that are not internal, and all addresses of containers on these.
+    /// that are not internal, and all addresses of containers on such networks.
     pub ways_out: BTreeSet<Ipv4Net>,
-    /// This host's blocks of internal networks, whose containers may still connect to the host. Those of rehearsals may
-    /// not, because the host's ports lead to real services.
+    /// This host's blocks of internal networks, whose containers may still connect to the host. Containers of
+    /// rehearsals may not, because the host's ports lead to real services.
     pub internal: BTreeSet<Ipv4Net>,
-    /// Which containers only reach the internet; `None` if no app restricts that.
+    /// Which containers only reach the internet; `None` if no app restricts egress.
     pub egress: Option<Box<EgressIntent>>,
     /// Former resolver addresses of this host, which older containers still use.
     pub former_resolvers: BTreeSet<Ipv4Addr>,
@@ -88,8 +88,8 @@ impl NetworkIntent {
         }
     }
 
-    /// Returns the sites that the ingress of this host may serve. Protected routes that are withheld stay as
-    /// closed ones, so that no other route of their host serves their requests.
+    /// Returns the sites that the ingress of this host may serve. Protected routes that are withheld stay as closed
+    /// routes, so that no other route of their host serves their requests.
     pub fn served_sites(&self) -> Sites {
         let mut sites = self.sites.clone();
         sites.routes.retain_mut(|SiteRoute { app, route, .. }| {
@@ -119,11 +119,11 @@ impl NetworkIntent {
 pub struct NextHop {
     /// Id of the host.
     pub host: HostId,
-    /// Address of its agent.
+    /// Address of the next host's agent.
     pub address: SocketAddr,
     /// See [`HostFacts::own_addresses`](crate::HostFacts::own_addresses).
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
-    /// How to find a path to it.
+    /// How to find a path to the host.
     pub contact: Option<Contact>,
 }
 
@@ -134,7 +134,7 @@ pub enum Overlay {
     /// Encrypted, in tunnels between the agents. Works over any network.
     Quic,
     /// Unencrypted, with kernel routes. Only works within a single layer-2 network.
-    // The only one that existed before the setting was introduced.
+    // The only overlay that existed before the setting was introduced.
     #[default]
     Direct,
 }
@@ -157,7 +157,7 @@ pub struct Published {
     pub protocol: Protocol,
     /// Ready endpoints: container address and port.
     pub endpoints: BTreeSet<(Ipv4Addr, u16)>,
-    /// How connections are distributed among them.
+    /// How connections are distributed among the endpoints.
     pub affinity: Affinity,
 }
 
@@ -176,7 +176,7 @@ impl PublishedRange {
         self.first.port..=self.last
     }
 
-    /// Returns one of its ports, or `None` if it is outside the range.
+    /// Returns one port of the range, or `None` if `port` is outside the range.
     pub fn get(&self, port: u16) -> Option<Published> {
         let offset = self.ports().contains(&port).then(|| port - self.first.port)?;
         let endpoints = self.first.endpoints.iter();
@@ -196,7 +196,8 @@ pub struct NameTable {
     /// This host's address blocks of internal networks. Clients in them cannot resolve external names.
     #[serde(default)]
     pub isolated: BTreeSet<Ipv4Net>,
-    /// Clients in these blocks that can: they also have another network, or a DNS server on their own.
+    /// Clients in `isolated` that can still resolve external names: they also have another network, or their own DNS
+    /// server.
     #[serde(default)]
     pub exempt: BTreeSet<Ipv4Addr>,
     /// The names by scope.
@@ -219,7 +220,7 @@ pub struct NameTable {
 pub struct Scope {
     /// The app.
     pub app: AppName,
-    /// Its networks.
+    /// The client's networks.
     pub networks: BTreeSet<NetworkName>,
 }
 

@@ -40,7 +40,7 @@ pub struct BackupSettings {
     /// Public keys of the SFTP server, as in the file `known_hosts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
-    /// Certificate of the CA that signed the server's certificate, if it is not a public one.
+    /// Certificate of the CA that signed the server's certificate, unless that CA is public.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_certificate: Option<String>,
     /// Certificate and private key with which hosts identify themselves to the server.
@@ -186,21 +186,22 @@ pub fn shown_repository(repository: &str) -> String {
     }
 }
 
-/// How many snapshots of each volume to keep. Each number counts the newest ones, or the last of each period.
+/// How many snapshots of each volume to keep. Each number counts the newest snapshots, or the last snapshot of each
+/// period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Retention {
-    /// The newest ones.
+    /// Number of newest snapshots to keep.
     pub last: u32,
-    /// One for each hour.
+    /// Number of hours for which one snapshot is kept.
     pub hourly: u32,
-    /// One for each day.
+    /// Number of days for which one snapshot is kept.
     pub daily: u32,
-    /// One for each week.
+    /// Number of weeks for which one snapshot is kept.
     pub weekly: u32,
-    /// One for each month.
+    /// Number of months for which one snapshot is kept.
     pub monthly: u32,
-    /// One for each year.
+    /// Number of years for which one snapshot is kept.
     pub yearly: u32,
 }
 
@@ -230,19 +231,19 @@ pub struct HostBackups {
     /// The scheduled time after which this host last removed old snapshots.
     #[serde(default)]
     pub cleaned: WallSeconds,
-    /// Why that failed.
+    /// Why the removal of old snapshots failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// What it is doing, for users.
+    /// What the host is doing, for users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doing: Option<String>,
-    /// The last backups of its volumes, by Docker name.
+    /// The last backups of the host's volumes, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeBackup>,
-    /// The same for the definitions of apps and the cluster's settings, if it is this host that saves them.
+    /// The backups of app definitions and of the cluster's settings, if this host saves them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub definitions: BTreeMap<String, VolumeBackup>,
-    /// Its last test restores, by the same names.
+    /// The host's last test restores, by the same names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tests: BTreeMap<String, RestoreTest>,
 }
@@ -250,10 +251,10 @@ pub struct HostBackups {
 /// The last test restores of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RestoreTest {
-    /// Time of the last one that passed.
+    /// Time of the last test that passed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passed: Option<WallSeconds>,
-    /// Time and reason of the last one, if it failed.
+    /// Time and reason of the last test, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<(WallSeconds, String)>,
 }
@@ -267,10 +268,10 @@ pub struct VolumeBackup {
     /// Time of the last successful backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<WallSeconds>,
-    /// Id of its snapshot.
+    /// Id of the backup's snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// Size of its files in bytes.
+    /// Size of the backup's files in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
     /// Time and reason of the last attempt, if it failed.
@@ -292,9 +293,9 @@ pub struct NotBackedUp {
 /// A snapshot of a volume in the repository.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
-    /// Its id.
+    /// The snapshot's id.
     pub id: String,
-    /// The time of its data.
+    /// The time of the snapshot's data.
     pub at: WallSeconds,
     /// Name of the host that had the volume.
     pub host: String,
@@ -302,18 +303,18 @@ pub struct Snapshot {
     pub volume: String,
     /// Apps that used the volume.
     pub apps: BTreeSet<AppName>,
-    /// Size of its files in bytes, if known.
+    /// Size of the snapshot's files in bytes, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
     /// Path of the volume in the snapshot.
     pub path: String,
-    /// Id of the cluster that has made it.
+    /// Id of the cluster that has made the snapshot.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
-    /// Number of its files, if known.
+    /// Number of the snapshot's files, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<u64>,
-    /// When the backup began that it is part of. All hosts use the same value. Older versions set none.
+    /// Start time of the backup that the snapshot is part of. All hosts use the same value. Older versions set none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<WallSeconds>,
     /// Id of the data, if it started out empty on that host. A new id means that the data has started over.
@@ -325,13 +326,13 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Returns the app, if this is its definition.
+    /// Returns the app, if the snapshot holds an app's definition.
     pub fn defines(&self) -> Option<AppName> {
         let app = self.volume.strip_suffix(DEFINITION_SUFFIX);
         app.filter(|app| !is_path_name(app)).map(AppName::new)
     }
 
-    /// Returns true unless it is the definition of an app, or the cluster's settings.
+    /// Returns true unless the snapshot holds the definition of an app, or the cluster's settings.
     pub fn is_data(&self) -> bool {
         self.defines().is_none() && self.volume != SETTINGS_SNAPSHOT
     }

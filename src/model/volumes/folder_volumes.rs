@@ -3,11 +3,11 @@
 
 use crate::{MountSource, Revision, sha256_hex};
 
-/// Label of such a volume. Its value is the path as in the Compose file.
+/// Label of a volume that stands in for a folder. Its value is the path as in the Compose file.
 pub const FOLDER_LABEL: &str = "muster.folder";
-/// Label of such a volume in the revision of `down -v`, which keeps no source. Its value is the project folder.
+/// Label of a folder's volume in the revision of `down -v`, which keeps no source. Its value is the project folder.
 pub const PROJECT_FOLDER_LABEL: &str = "muster.project-folder";
-/// Start of the name of such a volume if it belongs to a Git repository. No name of an app has a dot.
+/// Start of the name of a folder's volume if the folder belongs to a Git repository. No name of an app has a dot.
 pub const REPOSITORY_PREFIX: &str = "git.";
 /// Number of hexadecimal digits of a path's hash in the key of its volume.
 const HASH_DIGITS: usize = 8;

@@ -28,11 +28,11 @@ pub struct Protection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataChoice {
-    /// It gets no copies.
+    /// The data gets no copies.
     Exclude,
-    /// It is copied by the cluster's rules.
+    /// The data is copied by the cluster's rules.
     Include,
-    /// It is copied by these rules.
+    /// The data is copied by these rules.
     Rules(StandbyRules),
 }
 
@@ -57,11 +57,11 @@ pub struct AppData {
 /// A volume, folder or file that muster can copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagedData {
-    /// Its key in the Compose file, its path, or a [`foreign_key`].
+    /// The key in the Compose file, the path, or a [`foreign_key`].
     pub key: String,
-    /// How another host creates it, and its rules.
+    /// How another host creates the data, and the data's rules.
     pub spec: VolumeSpec,
-    /// The app that plans its moves and takeovers, if that is another one.
+    /// The app that plans the data's moves and takeovers, if that is another app.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<AppName>,
 }
@@ -73,7 +73,7 @@ pub struct AnonymousVolume {
     pub app: AppName,
     /// The service.
     pub service: ServiceName,
-    /// The key in its labels.
+    /// The key in the volume's labels.
     pub key: String,
 }
 
@@ -95,7 +95,7 @@ impl AppData {
 }
 
 impl Revision {
-    /// Returns its volumes and managed data by key, with the rules that apply.
+    /// Returns the revision's volumes and managed data by key, with the rules that apply.
     pub fn data_specs(&self) -> impl Iterator<Item = (&String, &VolumeSpec)> {
         let declared = self.volumes.iter().filter(|(_, spec)| {
             let is_folder =
@@ -110,7 +110,7 @@ impl Revision {
         self.data_specs().find(|(_, spec)| spec.name == name)
     }
 
-    /// Returns the host path of a bind mount, or of a volume that is bound to one.
+    /// Returns the host path of a bind mount, or of a volume that is bound to a path.
     pub fn mounted_path(&self, source: &MountSource) -> Option<String> {
         match source {
             MountSource::Bind { path, .. } => Some(clean_path(path)),

@@ -10,18 +10,19 @@ use crate::{AppName, HostId, RevisionId, ServiceName, VolumeSpec};
 /// A host's part in moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HostMoves {
-    /// Its state in the ownership protocol. Data is only listed while it moves.
+    /// The host's state in the ownership protocol. Data is only listed while it moves.
     pub ledger: Ledger<HostId>,
-    /// Its incoming and outgoing moves. An outgoing one stays while its revision is current, so that it runs only once.
+    /// The host's incoming and outgoing moves. An outgoing move stays while its revision is current, so that it runs
+    /// only once.
     pub sets: Vec<SetMove>,
 }
 
 /// One attempt to move a data set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetMove {
-    /// Id of its operation in the source's ledger.
+    /// Id of the move's operation in the source's ledger.
     pub id: RequestId,
-    /// The app that requested it.
+    /// The app that requested the move.
     pub app: AppName,
     /// The source.
     pub from: HostId,
@@ -34,7 +35,7 @@ pub struct SetMove {
     pub revisions: BTreeMap<AppName, RevisionId>,
     /// Number of the last takeover before the move. A later one supersedes the move.
     pub takeover: u64,
-    /// Why this host has abandoned it.
+    /// Why this host has abandoned the move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -42,13 +43,13 @@ pub struct SetMove {
 /// A volume or folder in a move.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovedData {
-    /// Its key in the Compose file.
+    /// The volume's key in the Compose file.
     pub key: String,
-    /// How the target creates it.
+    /// How the target creates the volume.
     pub spec: VolumeSpec,
-    /// The services and jobs that mount it.
+    /// The services and jobs that mount the volume.
     pub services: BTreeSet<ServiceName>,
-    /// The number of the replica, if it belongs to a single one.
+    /// The number of the replica, if the volume belongs to a single replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
 }
@@ -69,7 +70,7 @@ impl HostMoves {
         self.ledger.operations.iter().find(|operation| operation.request.id == set.id)
     }
 
-    /// Like [`Self::operation`], but only until it has ended.
+    /// Like [`Self::operation`], but only until the operation has ended.
     pub fn open_operation(&self, set: &SetMove) -> Option<&Operation<HostId>> {
         self.operation(set).filter(|operation| operation.outcome().is_none())
     }

@@ -11,7 +11,7 @@ use crate::{
 /// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HostStandbys {
-    /// Its complete copies, by the first volume of each.
+    /// The host's complete copies, by the first volume of each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, StandbyCopy>,
     /// Number of the last [`Takeover`] that this host applied to each volume, either by promoting its copy or by
@@ -22,48 +22,50 @@ pub struct HostStandbys {
     /// stops writing to them without contact to more than half of these members, so as many others may decide.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub voters: BTreeSet<HostId>,
-    /// Its replicas that are the only writers of data on a file server and could run elsewhere. It stops them in the
-    /// same way.
+    /// The host's replicas that are the only writers of data on a file server and could run elsewhere. The host stops
+    /// them under the same conditions as for `voters`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub writers: BTreeSet<ReplicaId>,
     /// Hosts that have been silent for so long that they have stopped what they fence, with the version of their
     /// last record. A later record shows that the host has returned since.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<HostId, Version>,
-    /// Volumes that `down -v` did not delete, each with the sequence of that revision. It never deletes them later.
+    /// Volumes that `down -v` did not delete, each with the sequence of that revision. That revision never deletes them
+    /// later.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub spared: BTreeMap<String, u64>,
     /// Volumes that have moved away, each with the host that got its last changes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub handed_over: BTreeMap<String, HostId>,
-    /// The volumes whose writers it stops when it is cut off. `None` on older hosts, which also take longer to do so.
+    /// The volumes whose writers the host stops when it is cut off. `None` on older hosts, which also take longer to
+    /// stop them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fenced: Option<BTreeSet<String>>,
-    /// How it uses the witness, in a cluster of two hosts.
+    /// How the host uses the witness, in a cluster of two hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<WitnessReport>,
-    /// What it has done for the snapshots of each app.
+    /// What the host has done for the snapshots of each app.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<AppName, SnapshotReport>,
-    /// Volumes that a copy may take over although this host is alive: a part of them is missing, and their services
+    /// Volumes that a copy may take over although this host is alive: part of the data is missing, and their services
     /// have stopped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub given_up: BTreeSet<String>,
-    /// For the first of each group of its volumes, the time up to which copies are overdue. Like the times of these
-    /// copies, it is by this host's clock.
+    /// For each group of the host's volumes, by its first volume: the time up to which copies are overdue. By this
+    /// host's clock, like the times of the copies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub overdue: BTreeMap<String, WallSeconds>,
-    /// Its copies whose updates keep failing, each with the reason.
+    /// The host's copies whose updates keep failing, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled: BTreeMap<String, String>,
-    /// The version of its host record at its last takeover or incoming move. Earlier versions do not list the
-    /// volumes that it got.
+    /// The version of the host's record at its last takeover or incoming move. Earlier versions do not list the volumes
+    /// that the host received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listed_since: Option<Version>,
     /// This host's moves. Stored alongside [`Self::handed_over`] so that a move commits atomically.
     #[serde(default, skip_serializing_if = "HostMoves::is_unused")]
     pub moves: HostMoves,
-    /// Its part in synchronous replication.
+    /// The host's part in synchronous replication.
     #[serde(default, skip_serializing_if = "HostSync::is_unused")]
     pub sync: HostSync,
 }
@@ -75,7 +77,7 @@ pub struct WitnessReport {
     pub id: String,
     /// The other host.
     pub peer: HostId,
-    /// Why it cannot use the witness at the moment.
+    /// Why the host cannot use the witness at the moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<WitnessProblem>,
 }
@@ -113,7 +115,7 @@ pub struct Lease {
 pub struct StandbyCopy {
     /// The volumes, by Docker name.
     pub volumes: BTreeSet<String>,
-    /// The host from which they were copied.
+    /// The host from which the volumes were copied.
     pub from: HostId,
     /// The time of the data, by that host's clock.
     pub at: WallSeconds,
@@ -129,13 +131,13 @@ pub struct StandbyCopy {
     /// For how many milliseconds services were paused for it.
     #[serde(default)]
     pub paused_ms: u64,
-    /// Number of updates that have changed it. A lower one on the disk shows that the disk was rolled back.
+    /// Number of updates that have changed the copy. A lower number on the disk shows that the disk was rolled back.
     #[serde(default)]
     pub sequence: u64,
     /// The id that each volume has on its host. Older hosts report none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<String, u64>,
-    /// The logs that its host receives as well, by [database](crate::database_name).
+    /// The logs that the copy's host receives as well, by [database](crate::database_name).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub logs: BTreeMap<String, CopyLog>,
 }
@@ -166,7 +168,8 @@ pub struct Takeover {
     /// Whether the volume has been moved since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moved: bool,
-    /// Hosts that lost the volume in earlier takeovers, and had not set their copies aside by this one.
+    /// Hosts that lost the volume in earlier takeovers, and had not set their copies aside by the time of this
+    /// takeover.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier: BTreeSet<HostId>,
     /// The [databases](crate::database_name) of which the new host had every confirmed commit.

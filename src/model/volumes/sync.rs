@@ -10,15 +10,15 @@ use crate::{AppName, HostId, ServiceName, WallSeconds};
 /// The replication of one run of a server.
 pub type SyncSession = muster_data::SyncSession<HostId, Database>;
 
-/// What a host reports about it. Databases are named by [`database_name`].
+/// What a host reports about synchronous replication. Databases are named by [`database_name`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostSync {
-    /// Its sessions, and what it has recorded of those of other hosts.
+    /// The host's sessions, and what it has recorded of the sessions of other hosts.
     pub ledger: muster_data::SyncLedger<HostId, Database>,
-    /// Why the commits of its services do not wait for a standby.
+    /// Why the commits of the host's services do not wait for a standby.
     pub notes: BTreeMap<String, SyncNote>,
-    /// The sessions of other hosts whose log it cannot receive: host, id and reason.
+    /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
     /// What became of the log of each database at its last takeover by this host.
     pub replays: BTreeMap<String, Replay>,
@@ -27,17 +27,17 @@ pub struct HostSync {
 /// A running PostgreSQL server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
-    /// Id of its container.
+    /// Id of the database's container.
     pub container: String,
-    /// Reference of its image on any host.
+    /// Reference of the database's image on any host.
     pub image: String,
-    /// The role that may stream its log.
+    /// The role that may stream the database's log.
     pub role: String,
-    /// The `uid:gid` of its processes.
+    /// The `uid:gid` of the database's processes.
     pub owner: String,
-    /// The volume or folder with its data directory.
+    /// The volume or folder with the database's data directory.
     pub volume: String,
-    /// Path of the data directory in there.
+    /// Path of the data directory in that volume.
     pub path: String,
 }
 
@@ -45,11 +45,11 @@ pub struct Database {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncNote {
-    /// It runs no server from an image that is built on the official one.
+    /// The service does not run a server from an image that is based on the official PostgreSQL image.
     NotPostgres,
-    /// Its setup or that of the cluster rules that out, for this reason.
+    /// The setup of the service or the cluster rules out synchronous replication, for this reason.
     Declined(String),
-    /// They will again, once this has passed.
+    /// Commits will wait for the standby again once this problem has passed.
     Behind(String),
 }
 
@@ -60,7 +60,7 @@ pub struct CopyLog {
     pub session: u64,
     /// The volume or folder with the data directory.
     pub volume: String,
-    /// Path of the data directory in there.
+    /// Path of the data directory in that volume.
     pub path: String,
 }
 
@@ -69,7 +69,7 @@ pub struct CopyLog {
 pub struct Replay {
     /// Number of the takeover.
     pub number: u64,
-    /// Its time. Numbers start over with another volume.
+    /// Time of the takeover. Numbers start over with another volume.
     pub at: WallSeconds,
     /// Why commits may be missing.
     pub problem: Option<String>,

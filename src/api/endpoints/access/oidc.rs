@@ -17,7 +17,8 @@ endpoints! {
         fn oidc() -> OidcView, unsupported: "sign people in through a provider" {
             GET "/v1/dashboard/oidc", Look, timeout: LOCAL_TIMEOUT;
         }
-        /// Sets the provider after fetching its configuration. A change ends the sessions that it has begun.
+        /// Sets the provider after fetching its configuration. A change ends all sessions that began through the
+        /// provider.
         fn set_oidc(principal: &Principal, request: SetOidc) -> StoredChanged, unsupported: "sign people in through a provider" {
             POST "/v1/dashboard/oidc/set", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -39,7 +40,7 @@ pub struct SetOidc {
     pub issuer: String,
     /// Id of the client.
     pub client_id: String,
-    /// Its secret. `None` keeps that of the same client, and an empty one means that there is none.
+    /// The client secret. `None` keeps the stored secret of the same client, and an empty string means no secret.
     #[serde(default)]
     pub client_secret: Option<String>,
     /// The role of each group whose members may sign in without being allowed one by one.
@@ -56,7 +57,7 @@ impl fmt::Debug for SetOidc {
 /// The state of single sign-on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OidcView {
-    /// `None` if it is off.
+    /// `None` if single sign-on is off.
     pub provider: Option<OidcProvider>,
     /// The accounts of that provider, by name.
     pub accounts: Vec<AccountView>,
@@ -65,7 +66,7 @@ pub struct OidcView {
 /// A provider without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OidcProvider {
-    /// Its URL.
+    /// The provider's URL.
     pub issuer: String,
     /// Id of the client.
     pub client_id: String,
@@ -82,11 +83,11 @@ pub struct AccountView {
     pub name: String,
     /// The provider's id of the account.
     pub subject: String,
-    /// Role of the person; `None` if it follows from the groups at each sign-in.
+    /// Role of the person; `None` if the role follows from the groups at each sign-in.
     pub role: Option<Role>,
-    /// Who has allowed it.
+    /// Who has allowed the account.
     pub added_by: String,
-    /// Whether it is refused, because the person was revoked or removed.
+    /// Whether the account is refused, because the person was revoked or removed.
     pub blocked: bool,
 }
 
@@ -95,7 +96,7 @@ pub struct AccountView {
 pub struct AllowAccount {
     /// Name of the person.
     pub name: String,
-    /// The provider's id of the account. The sign-in page shows it when it refuses one.
+    /// The provider's id of the account. The sign-in page shows the id when it refuses an account.
     pub subject: String,
     /// By default, the role that the person has, or `member` for a new name.
     #[serde(default)]
@@ -107,18 +108,18 @@ pub struct AllowAccount {
 pub struct AccountAllowed {
     /// The account.
     pub account: AccountView,
-    /// Where it is stored.
+    /// Where the account is stored.
     pub stored: StoredChanged,
 }
 
 /// What the sign-in page knows about the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoginProvider {
-    /// Its URL.
+    /// The provider's URL.
     pub issuer: String,
 }
 
-/// A login that has begun. The browser keeps it until it returns from the provider.
+/// A login that has begun. The browser keeps this until it returns from the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoginStarted {
     /// Where to go.

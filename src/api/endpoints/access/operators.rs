@@ -102,7 +102,7 @@ pub struct OperatorRemoved {
 /// Periodic request of an operator's command line.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RenewRequest {
-    /// Whether it needs a new certificate.
+    /// Whether the client needs a new certificate.
     pub certificate: bool,
 }
 
@@ -133,7 +133,7 @@ async fn operators(cx: RequestContext, Query(query): Query<OperatorsQuery>) -> R
 async fn renew(cx: RequestContext, body: Body) -> Response {
     with_body(body, async |request| match &cx.principal {
         Principal::Operator(caller) => cx.backend.renew(caller, request).await,
-        // The access check has already rejected it.
+        // The access check has already rejected local clients.
         Principal::Local => Err(ApiError::cluster("bug: the request has no client")),
     })
     .await

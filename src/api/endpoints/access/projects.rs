@@ -59,17 +59,17 @@ endpoints! {
 /// A project in `muster access apps` and `show`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectView {
-    /// Name of its app.
+    /// Name of the app.
     pub app: AppName,
     /// Whether the app is deployed.
     pub deployed: bool,
     /// Roles by the name of the person.
     pub members: BTreeMap<String, ProjectRole>,
-    /// Its limits; null means none.
+    /// The app's limits; null means none.
     pub limits: ProjectAmounts,
-    /// What counts against them; null means not measured.
+    /// What counts against the limits; null means not measured.
     pub usage: ProjectAmounts,
-    /// What its containers may reach outside the cluster; null from an older agent.
+    /// What the app's containers may reach outside the cluster; null from an older agent.
     #[serde(default)]
     pub egress: Option<Egress>,
 }
@@ -79,7 +79,7 @@ pub struct ProjectView {
 pub struct GrantRole {
     /// Name of the person.
     pub name: String,
-    /// The role, which replaces an earlier one.
+    /// The role, which replaces an earlier role.
     pub role: ProjectRole,
 }
 
@@ -87,7 +87,7 @@ pub struct GrantRole {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetLimits {
-    /// New limits. Those that are null stay as they are.
+    /// New limits. Null fields stay as they are.
     pub set: ProjectAmounts,
     /// Limits to remove.
     pub remove: Vec<ProjectResource>,

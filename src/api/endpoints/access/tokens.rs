@@ -40,7 +40,7 @@ endpoints! {
 pub struct TokenRequest {
     /// Lifetime in seconds.
     pub ttl_seconds: u64,
-    /// Number of hosts that may join with it.
+    /// Number of hosts that may join with the token.
     #[serde(default = "one")]
     pub uses: u32,
 }
@@ -56,7 +56,7 @@ pub struct Token {
     pub token: String,
     /// Lifetime in seconds.
     pub ttl_seconds: u64,
-    /// Number of hosts that may join with it.
+    /// Number of hosts that may join with the token.
     #[serde(default = "one")]
     pub uses: u32,
 }
@@ -64,9 +64,9 @@ pub struct Token {
 /// `muster access token create --project-name`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DeployTokenRequest {
-    /// The project that it can deploy.
+    /// The project that the token can deploy.
     pub app: AppName,
-    /// Its name in the history and the audit log.
+    /// The token's name in the history and the audit log.
     pub name: String,
     /// Lifetime in seconds.
     pub ttl_seconds: u64,
@@ -77,9 +77,9 @@ pub struct DeployTokenRequest {
 pub struct IssuedDeployToken {
     /// The text for `MUSTER_DEPLOY_TOKEN`.
     pub token: String,
-    /// Its id.
+    /// The token's id.
     pub id: String,
-    /// When it expires, in seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     pub expires: u64,
 }
 
@@ -95,9 +95,9 @@ pub struct ClusterTokens {
 /// A join token, an invitation or a deploy token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenView {
-    /// Its id, which also appears in the audit log.
+    /// The token's id, which also appears in the audit log.
     pub id: String,
-    /// Whom it admits.
+    /// Whom the token admits.
     pub kind: TokenKind,
     /// Name of the invited person; `None` in a token for hosts.
     pub name: Option<String>,
@@ -106,13 +106,13 @@ pub struct TokenView {
     /// The project of a deploy token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<AppName>,
-    /// How many more times it can be used; 0 for a deploy token, which has no such limit.
+    /// How many more times the token can be used; 0 for a deploy token, which has no such limit.
     pub uses_left: u32,
-    /// When it expires, in seconds since 1970.
+    /// When the token expires, in seconds since 1970.
     pub expires: u64,
-    /// Who created it, as in the audit log.
+    /// Who created the token, as in the audit log.
     pub created_by: String,
-    /// Name of the host that issued it. Only deploy tokens work on other hosts.
+    /// Name of the host that issued the token. Only deploy tokens work on other hosts.
     pub host: String,
 }
 

@@ -21,9 +21,9 @@ endpoints! {
     }
 }
 
-/// What viewers see. The default is that of a new cluster.
+/// What viewers see. The default is the setting of a new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ViewerSettings {
-    /// Whether they see the values of environment variables. They never see those of secret variables.
+    /// Whether viewers see the values of environment variables. They never see the values of secret variables.
     pub show_variables: bool,
 }

@@ -1,4 +1,5 @@
-//! Changes of an app for clients that cannot build a revision themselves, such as the dashboard. The agent builds it.
+//! Changes of an app for clients that cannot build a revision themselves, such as the dashboard. The agent builds the
+//! revision.
 
 mod draft;
 mod editor;
@@ -48,7 +49,7 @@ pub enum AppAction {
     Scale {
         /// The service.
         service: String,
-        /// Its number of replicas.
+        /// The service's number of replicas.
         replicas: u32,
     },
     /// Like `muster rollback`.
@@ -83,7 +84,7 @@ pub enum AppAction {
     Start,
     /// Like `muster down`.
     Remove {
-        /// Also delete its volumes. Members need the role `admin` for that.
+        /// Also delete the app's volumes. Requires the role `admin` for members.
         #[serde(default)]
         volumes: bool,
     },

@@ -61,7 +61,7 @@ pub struct SubmitRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
     /// Take or restore a snapshot of the app's data before its containers start. Not for members. Agents that have no
-    /// `POST /v1/apps/{app}/snapshot` ignore it.
+    /// `POST /v1/apps/{app}/snapshot` ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SnapshotRequest>,
     /// The files that the revision was made from. Older agents ignore them.
@@ -70,7 +70,7 @@ pub struct SubmitRequest {
 }
 
 impl PlanPreview {
-    /// Returns true if it lists a replica of this service.
+    /// Returns true if the plan lists a replica of this service.
     pub fn changes_replicas_of(&self, service: &muster_model::ServiceName) -> bool {
         let is_own = |(name, _): (&str, &str)| name == service.as_str();
         self.changes.iter().any(|change| change.subject.split_once('/').is_some_and(is_own))
@@ -128,7 +128,7 @@ pub struct PlanQuery {
 pub struct Submitted {
     /// Id of the revision.
     pub revision: RevisionId,
-    /// Its sequence number.
+    /// The revision's sequence number.
     pub sequence: u64,
     /// False if the app was already in this state and nothing was written.
     pub changed: bool,

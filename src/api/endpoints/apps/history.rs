@@ -56,9 +56,10 @@ pub struct RolloutView {
     pub total: u32,
     /// Number of replicas that failed.
     pub failed: u32,
-    /// Why it was paused or rolled back.
+    /// Why the update was paused or rolled back.
     pub reason: Option<String>,
-    /// Id of the first new container that failed. After a rollback, its output is among that of removed containers.
+    /// Id of the first new container that failed. After a rollback, its output is part of the output of removed
+    /// containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_container: Option<String>,
 }
@@ -66,21 +67,21 @@ pub struct RolloutView {
 /// A revision in `muster history`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionView {
-    /// Its id.
+    /// The revision's id.
     pub revision: RevisionId,
-    /// Its sequence.
+    /// The revision's sequence.
     pub sequence: u64,
     /// Whether the app should run or be removed.
     pub intent: Intent,
-    /// Whether it is the current revision.
+    /// Whether this is the current revision.
     pub counts: bool,
-    /// Whether `muster rollback` restores it.
+    /// Whether `muster rollback` restores the revision.
     pub previous: bool,
-    /// Time of its creation in seconds since 1970, by the clock of the host that received the request.
+    /// Time of creation in seconds since 1970, by the clock of the host that received the request.
     pub at: u64,
     /// Name of the host that received the request.
     pub host: String,
-    /// The remote operator who submitted it; `None` for a local user.
+    /// The remote operator who submitted the revision; `None` for a local user.
     #[serde(default)]
     pub by: Option<String>,
     /// The command.

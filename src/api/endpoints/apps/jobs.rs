@@ -45,12 +45,12 @@ pub struct JobView {
     /// The service, for one-off runs; `None` for a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<ServiceName>,
-    /// Whether users may start it.
+    /// Whether users may start the job.
     pub manual: bool,
-    /// Its schedules.
+    /// The job's schedules.
     #[serde(default)]
     pub schedules: Vec<ScheduleView>,
-    /// Its known runs, newest first.
+    /// The job's known runs, newest first.
     #[serde(default)]
     pub runs: Vec<RunView>,
     /// The last scheduled time without a run.
@@ -87,13 +87,13 @@ pub struct RunView {
     /// The scheduled time in seconds since 1970; `None` if it was started manually.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<u64>,
-    /// Who started it: the operator, or the host on which the command was run.
+    /// Who started the run: the operator, or the host on which the command was run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_by: Option<String>,
     /// The command that overrides the one in the Compose file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Vec<String>>,
-    /// Time at which the coordinator created it, in seconds since 1970.
+    /// Time at which the coordinator created the run, in seconds since 1970.
     pub at: u64,
     /// Start time.
     #[serde(default)]
@@ -101,12 +101,12 @@ pub struct RunView {
     /// End time.
     #[serde(default)]
     pub ended: Option<u64>,
-    /// Name of its current or last host; empty before it starts.
+    /// Name of the run's current or last host; empty before it starts.
     pub host: String,
-    /// Exit code of its process.
+    /// Exit code of the run's process.
     #[serde(default)]
     pub exit_code: Option<i64>,
-    /// Why it failed or has not started yet.
+    /// Why the run failed or has not started yet.
     #[serde(default)]
     pub reason: Option<String>,
 }
@@ -118,22 +118,22 @@ pub struct StartRun {
     pub app: AppName,
     /// Name of the job or service.
     pub of: ServiceName,
-    /// Overrides its command.
+    /// Overrides the command.
     #[serde(default)]
     pub command: Option<Vec<String>>,
-    /// Overrides its entrypoint.
+    /// Overrides the entrypoint.
     #[serde(default)]
     pub entrypoint: Option<Vec<String>>,
     /// Additional environment variables.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
-    /// Overrides its user.
+    /// Overrides the user.
     #[serde(default)]
     pub user: Option<String>,
-    /// Overrides its working directory.
+    /// Overrides the working directory.
     #[serde(default)]
     pub working_dir: Option<String>,
-    /// A user will attach to it; see [`crate::Consoles::attach`].
+    /// A user will attach to the run; see [`crate::Consoles::attach`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attended: Option<Attended>,
     /// Further changes to the container.
@@ -155,7 +155,7 @@ pub struct ForgetRun {
 /// Identifies a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunName {
-    /// Service name of its replica.
+    /// Service name of the run's replica.
     pub name: ServiceName,
     /// Number of the run.
     pub run: u32,

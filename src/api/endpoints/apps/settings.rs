@@ -24,24 +24,24 @@ endpoints! {
 /// The main settings of a service or job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceSettings {
-    /// Its name.
+    /// The service's name.
     pub service: ServiceName,
-    /// Its image.
+    /// The service's image.
     pub image: String,
-    /// Its environment variables.
+    /// The service's environment variables.
     pub environment: BTreeMap<String, String>,
-    /// Its mounts by path in the container.
+    /// The service's mounts by path in the container.
     pub mounts: BTreeMap<String, MountView>,
 }
 
 /// What is mounted at a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MountView {
-    /// Its kind, for users: `volume`, `host path`, `secret` and others.
+    /// The mount's kind, for users: `volume`, `host path`, `secret` and others.
     pub kind: String,
     /// The name of a volume or stored file, or the path on the host.
     pub source: Option<String>,
-    /// Whether it is read-only.
+    /// Whether the mount is read-only.
     pub read_only: bool,
 }
 

@@ -31,7 +31,7 @@ endpoints! {
         }
     }
     routes {
-        /// Returns the key paths of a Compose file, with the values of those that only allow a few.
+        /// Returns the key paths of a Compose file, with the values of the keys that only allow a few.
         GET "/v1/editor/keys", Any, handler: keys, response: Json(muster_translate::completion::Completions);
         /// Converts a `docker run` command to a Compose file. Changes nothing.
         POST "/v1/editor/convert", Any, handler: convert,
@@ -52,7 +52,7 @@ pub struct SourceView {
     pub source: AppSource,
     /// The variables of the source, as an env file.
     pub variables: String,
-    /// Files that this client cannot edit: binary, encrypted or incomplete ones.
+    /// Files that this client cannot edit: binary, encrypted or incomplete files.
     pub read_only: BTreeSet<String>,
 }
 

@@ -52,7 +52,7 @@ impl fmt::Debug for CheckoutJob {
     }
 }
 
-/// Its output, unless it fails.
+/// The output of a checkout job that has succeeded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CheckoutResult {
     /// What the commit changes.

@@ -17,7 +17,7 @@ use muster_model::{AppName, Role};
 pub struct MonorepoRequest {
     /// The settings of all apps, with a branch. Their path is the folder that contains the folders of the apps.
     pub settings: GitRequest,
-    /// The running apps that folders may take over. They leave all others alone.
+    /// The running apps that folders may take over. Folders leave all other apps alone.
     #[serde(default)]
     pub take_over: BTreeSet<AppName>,
 }
@@ -37,7 +37,7 @@ pub struct MonorepoAccepted {
 pub struct MonorepoPreview {
     /// The branch.
     pub branch: String,
-    /// Its newest commit.
+    /// The newest commit of the branch.
     pub commit: String,
     /// First line of the commit's message.
     pub subject: String,
@@ -60,7 +60,7 @@ pub struct MonorepoView {
     pub url: String,
     /// The branch.
     pub branch: String,
-    /// The folder that contains those of the apps; empty for the top.
+    /// The folder that contains the apps' folders; empty for the top.
     pub path: String,
     /// The apps, by folder.
     pub apps: BTreeMap<String, AppName>,
@@ -78,7 +78,7 @@ pub(super) async fn monorepos(cx: RequestContext) -> Response {
     json(cx.backend.monorepos().await.map(|mut all| {
         all.retain(|_| !cx.permissions.is_member());
         for view in all.iter_mut().filter(|_| cx.permissions.role != Role::Operator) {
-            // They quote the files.
+            // Error messages quote the files.
             let errors = view.problems.values_mut().chain(&mut view.error);
             errors.for_each(|text| *text = redacted_message(text));
         }

@@ -12,7 +12,7 @@ use crate::StoredChanged;
 pub struct WebhookRequest {
     /// URL of the repository, as in the settings.
     pub url: String,
-    /// TCP port on which every host receives it.
+    /// TCP port on which every host receives the webhook.
     pub port: u16,
 }
 
@@ -21,7 +21,8 @@ pub struct WebhookRequest {
 pub struct WebhookView {
     /// URL of the repository.
     pub url: String,
-    /// Where to send it: a floating address, or without one the host that responds. All hosts use the same port and path.
+    /// Where to send the webhook: a floating address, or else the responding host. All hosts use the same port and
+    /// path.
     pub endpoint: String,
     /// Time of the last authentic request in seconds since 1970.
     pub received: Option<u64>,
@@ -35,7 +36,7 @@ pub struct NewWebhook {
     pub webhook: WebhookView,
     /// The secret for the Git server.
     pub secret: String,
-    /// Where it is stored.
+    /// Where the webhook is stored.
     #[serde(flatten)]
     pub stored: StoredChanged,
 }

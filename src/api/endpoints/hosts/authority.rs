@@ -22,9 +22,9 @@ endpoints! {
 /// Response to `muster cluster ca` and `muster cluster ca rotate`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Authority {
-    /// Its number: 1 for the first, plus one with each rotation.
+    /// The CA's number: starts at 1, and increases with each rotation.
     pub number: u64,
-    /// SHA-256 of its certificate, in hexadecimal.
+    /// SHA-256 of the CA's certificate, in hexadecimal.
     pub fingerprint: String,
     /// Start of the certificate's validity, in seconds since 1970.
     pub begins: u64,
@@ -39,10 +39,10 @@ pub struct Authority {
 pub struct AuthorityHost {
     /// Id of the host.
     pub id: HostId,
-    /// Its name.
+    /// The host's name.
     pub name: String,
-    /// Its liveness according to this agent.
+    /// The host's liveness according to this agent.
     pub liveness: Liveness,
-    /// Whether it uses this CA.
+    /// Whether the host uses this CA.
     pub has_it: bool,
 }

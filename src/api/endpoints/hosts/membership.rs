@@ -30,7 +30,7 @@ endpoints! {
         fn join(request: JoinRequest) -> Status {
             POST "/v1/join", Here, timeout: CLUSTER_TIMEOUT;
         }
-        /// Deletes the cluster if this host is its only member, so that the host can join another one.
+        /// Deletes the cluster if this host is its only member, so that the host can join another cluster.
         fn leave(request: LeaveRequest) -> LeaveResponse {
             POST "/v1/leave", Here, timeout: CLUSTER_TIMEOUT;
         }
@@ -60,7 +60,7 @@ pub struct Status {
     pub cluster: Option<String>,
     /// Address for other agents.
     pub address: Option<SocketAddr>,
-    /// Its subnet of the pool.
+    /// The host's subnet of the pool.
     #[serde(rename = "slice")]
     #[schemars(with = "Option<String>")]
     pub subnet: Option<Ipv4Net>,
@@ -75,7 +75,7 @@ pub struct Status {
     pub engine_version: String,
     /// Number of live hosts, including this one.
     pub hosts_alive: u32,
-    /// The cluster from which this host was removed, unless it has joined another one.
+    /// The cluster from which this host was removed, unless it has joined another cluster.
     #[serde(default)]
     pub removed_from: Option<String>,
 }
@@ -94,7 +94,7 @@ pub struct InitRequest {
     pub name: Option<String>,
     /// Address for other agents; `None` uses the address of the default route, or else loopback.
     pub advertise: Option<SocketAddr>,
-    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advertise_more: Vec<String>,
     /// The cluster's address pool; `None` means 10.208.0.0/12.
@@ -117,7 +117,7 @@ pub struct JoinRequest {
     pub name: Option<String>,
     /// Address for other agents; `None` uses the local address of the connection to the token's issuer.
     pub advertise: Option<SocketAddr>,
-    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advertise_more: Vec<String>,
     /// Labels for placement.
@@ -160,13 +160,13 @@ pub struct RemoveRequest {
 pub struct Removal {
     /// Id of the host.
     pub id: HostId,
-    /// Its name.
+    /// The host's name.
     pub name: String,
-    /// Its liveness according to this agent.
+    /// The host's liveness according to this agent.
     pub liveness: Liveness,
-    /// Effects on its replicas.
+    /// Effects on the host's replicas.
     pub changes: Vec<Change>,
-    /// Whether it was actually removed.
+    /// Whether the host was actually removed.
     pub removed: bool,
     /// Number of hosts that have stored the removal on disk.
     pub stored: u32,

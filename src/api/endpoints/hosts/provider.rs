@@ -91,7 +91,7 @@ pub struct ProviderView {
 /// The operation in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProviderStepView {
-    /// Its stage.
+    /// The step's stage.
     pub stage: FleetStage,
     /// Number of the machine.
     pub machine: Option<u64>,

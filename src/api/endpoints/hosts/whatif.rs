@@ -57,7 +57,7 @@ pub struct Impact {
     /// The databases in this data, such as `shop/db`, that are in sync and would lose no commit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_sync: Vec<String>,
-    /// How to prevent or repair it.
+    /// How to prevent or repair the impact.
     pub remedy: Option<String>,
 }
 

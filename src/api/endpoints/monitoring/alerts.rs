@@ -46,7 +46,7 @@ pub struct AlertsView {
 /// A channel, without credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelView {
-    /// Its name.
+    /// The channel's name.
     pub name: String,
     /// `webhook`, `ntfy`, `email`, `command` or `heartbeat`.
     #[serde(rename = "type")]
@@ -74,12 +74,12 @@ pub struct DeliveryFailure {
 /// `muster alert add`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddChannel {
-    /// Its name.
+    /// The channel's name.
     pub name: String,
-    /// Its settings. Commands are only accepted from the host itself.
+    /// The channel's settings. Commands are only accepted from the host itself.
     #[serde(flatten)]
     pub channel: Channel,
-    /// Only add it if a test message can be sent.
+    /// Only add the channel if a test message can be sent.
     #[serde(default)]
     pub test: bool,
 }

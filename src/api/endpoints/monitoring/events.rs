@@ -18,8 +18,8 @@ use muster_model::{AppName, ProjectRole};
 
 endpoints! {
     impl Backend {
-        /// Returns the events of all hosts, oldest first. With `follow`, continues with new ones, including those of
-        /// hosts that come back or join later.
+        /// Returns the events of all hosts, oldest first. With `follow`, continues with new events, also from hosts
+        /// that come back or join later.
         fn events(query: EventsQuery) -> BoxStream<Result<FollowItem<ClusterEvent>, ApiError>> {
             POST "/v1/events", Any, handler: events, response: Stream(ClusterEvent);
         }
@@ -53,9 +53,9 @@ pub struct ClusterEvent {
     pub host: String,
     /// Type of the event, for programs.
     pub kind: ClusterEventKind,
-    /// What it concerns: a host name, an app, or a replica such as `app/service/1`.
+    /// What the event concerns: a host name, an app, or a replica such as `app/service/1`.
     pub subject: String,
-    /// The app, if it concerns one.
+    /// The app, if the event concerns one.
     #[serde(default)]
     pub app: Option<AppName>,
     /// Description for users.
@@ -213,7 +213,8 @@ async fn events(cx: RequestContext, body: Body) -> Response {
     stream_with_body(body, events, cx.stop.clone()).await
 }
 
-/// Removes the id from "app `shop` has revision 2 (ID): `up`". Other hosts write that text, also older ones.
+/// Removes the id from "app `shop` has revision 2 (ID): `up`". The text comes from other hosts, which may run older
+/// versions.
 fn redact_event(me: &Permissions, event: &mut ClusterEvent) {
     if has_aliases(me) && event.kind == ClusterEventKind::RevisionTaken {
         let (start, rest) = event.message.split_once(" (").unwrap_or((&event.message, ""));

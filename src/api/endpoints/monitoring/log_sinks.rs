@@ -31,11 +31,11 @@ endpoints! {
 /// A sink, without credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogSinkView {
-    /// Its name.
+    /// The sink's name.
     pub name: String,
-    /// Its server or file.
+    /// The sink's server or file.
     pub url: String,
-    /// The apps whose output it gets; empty means all.
+    /// The apps whose output the sink gets; empty means all.
     pub apps: BTreeSet<AppName>,
     /// Hosts whose last attempt to send failed.
     pub failures: Vec<DeliveryFailure>,
@@ -44,14 +44,14 @@ pub struct LogSinkView {
 /// `muster cluster log-sink add`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddLogSink {
-    /// Its name.
+    /// The sink's name.
     pub name: String,
-    /// Its URL. Files are only accepted from the host itself.
+    /// The sink's URL. Files are only accepted from the host itself.
     pub url: String,
     /// Only output of these apps; empty means all.
     #[serde(default)]
     pub apps: BTreeSet<AppName>,
-    /// Only add it if a test line can be sent.
+    /// Only add the sink if a test line can be sent.
     #[serde(default)]
     pub test: bool,
 }

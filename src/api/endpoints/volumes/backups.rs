@@ -53,7 +53,7 @@ endpoints! {
         fn restore_apps(principal: &Principal, request: RestoreApps) -> AppsRestored, unsupported: "restore apps" {
             POST "/v1/volumes/backups/restore/apps", Change, timeout: COPY_TIMEOUT;
         }
-        /// Restores one file or folder in its volume. What it replaces is set aside.
+        /// Restores one file or folder in its volume. The replaced data is set aside.
         fn restore_files(principal: &Principal, request: RestoreFiles) -> FilesRestored, unsupported: "restore single files" {
             POST "/v1/volumes/backups/restore/files", Change, timeout: COPY_TIMEOUT;
         }
@@ -90,7 +90,7 @@ pub struct SetBackups {
     /// Private SSH key for SFTP.
     #[serde(default)]
     pub ssh_key: Option<String>,
-    /// Public keys of the SFTP server. By default, those that it has now.
+    /// Public keys of the SFTP server. By default, the keys that the server has now.
     #[serde(default)]
     pub known_hosts: Option<String>,
     /// Certificate of the CA that signed the server's certificate.
@@ -197,17 +197,18 @@ impl ClusterBackups {
 pub struct AppBackupsView {
     /// The app.
     pub app: AppName,
-    /// When its definition was last saved, in seconds since 1970.
+    /// When the app's definition was last saved, in seconds since 1970.
     pub saved: Option<u64>,
-    /// Why its definition could not be saved, if the last attempt failed.
+    /// Why the app's definition could not be saved, if the last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// When its last test passed, in seconds since 1970: the oldest among its parts. `None` while a part is untested.
+    /// When the app's last test passed, in seconds since 1970: the oldest among its parts. `None` while a part is
+    /// untested.
     pub tested: Option<u64>,
     /// Why the last test of a part failed, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_failure: Option<String>,
-    /// The command that continues its restore, while it waits for its data.
+    /// The command that continues the app's restore, while it waits for its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished_restore: Option<String>,
 }
@@ -233,11 +234,11 @@ pub struct BackupsTested {
 pub struct TestedBackup {
     /// What was restored: a volume, a path, or a name such as `shop/definition`.
     pub volume: String,
-    /// Apps that use it.
+    /// Apps that use the data.
     pub apps: BTreeSet<AppName>,
     /// Name of the host that ran the test.
     pub host: String,
-    /// Why it failed.
+    /// Why the test failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -247,16 +248,16 @@ pub struct TestedBackup {
 pub struct HostBackupsView {
     /// Name of the host.
     pub host: String,
-    /// What it is doing.
+    /// What the host is doing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doing: Option<String>,
     /// Time of the next scheduled backup in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<u64>,
-    /// Why it could not remove old snapshots.
+    /// Why the host could not remove old snapshots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// Its volumes.
+    /// The host's volumes.
     pub volumes: Vec<VolumeBackupView>,
 }
 
@@ -265,7 +266,7 @@ pub struct HostBackupsView {
 pub struct VolumeBackupView {
     /// Name in Docker.
     pub volume: String,
-    /// Apps that use it.
+    /// Apps that use the volume.
     pub apps: BTreeSet<AppName>,
     /// Time of the last successful backup in seconds since 1970.
     pub last: Option<u64>,
@@ -299,12 +300,12 @@ pub struct BackedUp {
 pub struct HostBackedUp {
     /// Name of the host.
     pub host: String,
-    /// Its volumes.
+    /// The host's volumes.
     pub volumes: Vec<SavedVolume>,
     /// Data that is not backed up.
     #[serde(default)]
     pub left_out: BTreeSet<NotBackedUp>,
-    /// The definitions of apps and the cluster's settings, if it is this host that saves them.
+    /// The definitions of apps and the cluster's settings, if this host saves them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub definitions: Vec<SavedVolume>,
 }
@@ -314,18 +315,18 @@ pub struct HostBackedUp {
 pub struct SavedVolume {
     /// Name in Docker.
     pub volume: String,
-    /// Apps that use it.
+    /// Apps that use the volume.
     pub apps: BTreeSet<AppName>,
     /// Id of the new snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// Size of its files in bytes.
+    /// Size of the volume's files in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
     /// Number of bytes added to the repository.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub added: Option<u64>,
-    /// Why it failed.
+    /// Why the backup failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
@@ -353,7 +354,7 @@ pub struct RestoreVolumes {
     /// The start of a snapshot's id, or a time as the user wrote it.
     #[serde(default)]
     pub at: Option<String>,
-    /// The same as a time in seconds since 1970.
+    /// `at` parsed as a time, in seconds since 1970.
     #[serde(default)]
     pub until: Option<u64>,
     /// Only return what would be restored.
@@ -378,7 +379,7 @@ pub struct VolumesRestored {
 pub struct RestoredVolume {
     /// Name in Docker.
     pub volume: String,
-    /// Name of its host.
+    /// Name of the volume's host.
     pub host: String,
     /// The snapshot.
     pub snapshot: Snapshot,
@@ -387,13 +388,13 @@ pub struct RestoredVolume {
     /// Whether the replaced content is set aside. Hosts with older versions delete it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
-    /// Up to three earlier snapshots, newest first. With a `doubt`, the last one without it is among them.
+    /// Up to three earlier snapshots, newest first. With a `doubt`, includes the last snapshot that is not in doubt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Snapshot>,
     /// Why the snapshot may not have the data that the user wants back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<String>,
-    /// Why it failed.
+    /// Why the restore failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Advice, DatabaseSync};
 use muster_model::{AppName, SealedRevision};
 
-/// A change of the settings. What it omits stays as it is.
+/// A change of the settings. Omitted settings stay as they are.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Protect {
@@ -56,13 +56,13 @@ pub struct ProtectionPlan {
     pub auto: bool,
     /// Whether the commits of PostgreSQL services wait for the host of a copy.
     pub sync: bool,
-    /// The PostgreSQL services that `sync` already applies to, and those that these settings cannot cover.
+    /// The PostgreSQL services that `sync` already applies to, and the services that these settings cannot cover.
     pub databases: Vec<DatabaseSync>,
-    /// Services with `sync`, such as `shop/db`, of which it is not known yet whether they are PostgreSQL.
+    /// Services with `sync`, such as `shop/db`, that have not been checked for PostgreSQL yet.
     pub unchecked: Vec<String>,
     /// All paths and volumes that were included or excluded.
     pub choices: BTreeMap<String, bool>,
-    /// Whether these differ from the previous settings.
+    /// Whether the new settings differ from the previous settings.
     pub changed: bool,
     /// The data.
     pub sets: Vec<ProtectedSet>,
@@ -75,17 +75,17 @@ pub struct ProtectionPlan {
 /// Volumes and folders that are copied together.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProtectedSet {
-    /// The apps that use them.
+    /// The apps that use the data.
     pub apps: BTreeSet<AppName>,
-    /// Name of their host.
+    /// Name of the host with the data.
     pub host: String,
     /// The volumes and paths.
     pub data: Vec<ProtectedData>,
     /// Names of the hosts that keep copies.
     pub copies_on: Vec<String>,
-    /// Why they get no copies.
+    /// Why the data gets no copies.
     pub left_out: Option<Advice>,
-    /// Why their copies cannot be made now.
+    /// Why the copies cannot be made now.
     pub problem: Option<Advice>,
     /// Whether the settings apply, and all copies are complete.
     pub done: bool,
@@ -96,11 +96,11 @@ pub struct ProtectedSet {
 pub struct ProtectedData {
     /// Docker name or path.
     pub name: String,
-    /// Whether it is included; `None` if nobody has decided.
+    /// Whether the data is included; `None` if nobody has decided.
     pub included: Option<bool>,
     /// Size in bytes, if it was measured.
     pub size: Option<u64>,
-    /// Whether it is larger than that, because measuring took too long.
+    /// Whether the data is larger than reported, because measuring took too long.
     pub partial: bool,
 }
 
@@ -133,6 +133,6 @@ pub struct MovePlan {
     pub apps: BTreeSet<AppName>,
     /// Name of the host with the data.
     pub from: String,
-    /// Why it cannot move.
+    /// Why the data cannot move.
     pub refusal: Option<Advice>,
 }

@@ -28,10 +28,10 @@ pub struct RestoreApps {
     /// Id of the cluster whose backups to use. Needed if the repository has several.
     #[serde(default)]
     pub from: Option<String>,
-    /// The start of a snapshot's id, or a time as the user wrote it. With it, doubtful backups are accepted.
+    /// The start of a snapshot's id, or a time as the user wrote it. If set, doubtful backups are accepted.
     #[serde(default)]
     pub at: Option<String>,
-    /// The same as a time in seconds since 1970.
+    /// `at` parsed as a time, in seconds since 1970.
     #[serde(default)]
     pub until: Option<u64>,
     /// Restore apps despite their `problems`.
@@ -60,17 +60,17 @@ pub struct AppsRestored {
 /// An app that was or would be restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestoredApp {
-    /// Its name in this cluster.
+    /// The app's name in this cluster.
     pub app: AppName,
-    /// What happens to it.
+    /// What happens to the app.
     pub state: RestoreState,
-    /// When its definition was saved, in seconds since 1970.
+    /// When the app's definition was saved, in seconds since 1970.
     pub saved: Option<u64>,
-    /// Its data and built images. `host` is empty until the app has been placed.
+    /// The app's data and built images. `host` is empty until the app has been placed.
     pub volumes: Vec<RestoredVolume>,
-    /// How it differs from the original, and what its backups leave out.
+    /// How the app differs from the original, and what its backups leave out.
     pub notes: Vec<String>,
-    /// Why it is refused, or has failed.
+    /// Why the app is refused, or has failed.
     pub problems: Vec<Refusal>,
 }
 
@@ -78,13 +78,13 @@ pub struct RestoredApp {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreState {
-    /// It would be restored.
+    /// The app would be restored.
     Planned,
-    /// The cluster runs it already, so it is left as it is.
+    /// The cluster already runs the app, which is left as it is.
     Present,
-    /// It has its data, and its services may start.
+    /// The app has its data, and its services may start.
     Restored,
-    /// It cannot be restored, or was not. None of its services starts.
+    /// The app cannot be restored, or was not. None of its services starts.
     Failed,
 }
 
@@ -113,7 +113,7 @@ pub struct RestoreFiles {
 pub struct FilesRestored {
     /// Name of the volume in Docker, or the path of a managed folder.
     pub volume: String,
-    /// Name of its host.
+    /// Name of the host.
     pub host: String,
     /// The volume that holds what was replaced, if the path existed.
     pub set_aside: Option<String>,
@@ -121,7 +121,7 @@ pub struct FilesRestored {
 
 /// The content of a file or folder in a backup.
 pub struct BackupDownload {
-    /// All its bytes, or an error.
+    /// All bytes of the download, or an error.
     pub chunks: BoxStream<Result<Bytes, ApiError>>,
 }
 

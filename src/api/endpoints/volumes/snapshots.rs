@@ -16,8 +16,8 @@ use muster_model::{AppName, SealedRevision, SnapshotStage};
 
 endpoints! {
     impl Backend {
-        /// Copies most of an app's data while it runs, so that a submit with a snapshot only stops it briefly. Fails
-        /// if a host has no room.
+        /// Copies most of an app's data while it runs, so that a submit with a snapshot only stops the app briefly.
+        /// Fails if a host has no room.
         fn prepare_snapshot(app: &AppName, request: PrepareSnapshot) -> SnapshotPlan, unsupported: "make local copies" {
             POST "/v1/apps/{app}/snapshot", Change, timeout: COPY_TIMEOUT;
         }
@@ -61,13 +61,13 @@ pub struct SnapshotPlan {
 /// The snapshot of the data on which a revision ran.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionSnapshot {
-    /// Its time in seconds since 1970.
+    /// The snapshot's time in seconds since 1970.
     pub at: u64,
     /// Docker names and paths, by the name of their host.
     pub data: BTreeMap<String, Vec<String>>,
     /// Whether other apps use some of the data.
     pub is_shared: bool,
-    /// Why it cannot be restored.
+    /// Why the snapshot cannot be restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Advice>,
 }
@@ -97,9 +97,9 @@ pub struct Rehearse {
 pub struct Rehearsal {
     /// Name of the temporary app.
     pub app: AppName,
-    /// Its revision.
+    /// The rehearsal's revision.
     pub submitted: Submitted,
-    /// How it differs from the real app.
+    /// How the rehearsal differs from the real app.
     pub notes: Vec<String>,
 }
 

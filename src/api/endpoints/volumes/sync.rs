@@ -10,17 +10,17 @@ use muster_model::{AppName, ServiceName, database_name};
 /// A PostgreSQL service whose data has `sync`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DatabaseSync {
-    /// Its app.
+    /// The database's app.
     pub app: AppName,
     /// The service.
     pub service: ServiceName,
-    /// Name of its host.
+    /// Name of the database's host.
     pub host: String,
-    /// Name of the host that receives its log, if one does.
+    /// Name of the host that receives the database's log, if one does.
     pub standby: Option<String>,
-    /// How well it is protected.
+    /// How well the database is protected.
     pub state: DatabaseState,
-    /// Why it is behind or declined.
+    /// Why the database is behind or declined.
     pub reason: Option<String>,
 }
 
@@ -30,9 +30,9 @@ pub struct DatabaseSync {
 pub enum DatabaseState {
     /// The standby has every confirmed commit.
     InSync,
-    /// The standby is about to have them.
+    /// The standby is about to have all commits.
     CatchingUp,
-    /// The standby does not get them for now. muster keeps trying.
+    /// The standby does not get the commits for now. muster keeps trying.
     Behind,
     /// The setup of the database or of the cluster rules it out.
     Declined,
@@ -52,7 +52,7 @@ impl DatabaseSync {
         self.state == DatabaseState::InSync
     }
 
-    /// Returns what to do while it is not in sync.
+    /// Returns what to do while the database is not in sync.
     pub fn remedy(&self) -> String {
         match self.state {
             DatabaseState::Declined => "change that, or turn `sync` off".to_owned(),

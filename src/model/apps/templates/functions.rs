@@ -1,5 +1,5 @@
-//! Functions for templates. They replace those of the library whose result can be many times as long as their input:
-//! nested in one another, they would use up all memory.
+//! Functions for templates. They replace the library functions whose result can be many times as long as the input,
+//! because nested calls of those would use up all memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ type Function = fn(&[Value]) -> Result;
 
 /// Maximum width to which `printf` pads a value.
 const WIDTH_MAX: usize = 100;
-/// Functions for other texts than those of containers.
+/// Functions that make no sense in the settings of containers.
 const UNSUPPORTED: [&str; 3] = ["html", "js", "urlquery"];
 
 /// Returns the functions to add to a template. All texts that they make can total `room` bytes.
@@ -21,7 +21,7 @@ pub(super) fn functions(room: usize) -> FuncMap {
     let mut all = FuncMap::new();
     all.insert("index".to_owned(), Arc::new(index));
     let used = Arc::new(AtomicUsize::new(0));
-    // `join` is the only one that Docker Swarm adds.
+    // `join` is the only function that Docker Swarm adds.
     let printers: [(&str, Function); 4] =
         [("join", join), ("print", print), ("println", println), ("printf", printf)];
     for (name, function) in printers {
