@@ -26,7 +26,7 @@ pub fn networks(run: &RunReplica) -> Vec<CreateNetwork> {
     run.networks.iter().map(one).collect()
 }
 
-/// Returns the volumes that it needs, except for external ones, which muster does not create.
+/// Returns the volumes that a replica needs, except for external volumes, which muster does not create.
 pub fn volumes(run: &RunReplica) -> Vec<CreateVolume> {
     let ours = run.volumes.iter().filter(|(_, spec)| !spec.external);
     let one = |(key, spec): (&String, &VolumeSpec)| CreateVolume {
@@ -62,8 +62,8 @@ fn search_names(spec: &mut ContainerSpec, host: &ResolvConf) {
     spec.dns_search.push(SEARCH_DOMAIN.to_owned());
 }
 
-/// Replaces the anonymous volumes of a container, including those that its image declares, with named ones. Its
-/// successor on this host gets the same names, and so the data. Returns the named volumes.
+/// Replaces the anonymous volumes of a container, including those that its image declares, with named volumes. The
+/// container's successor on this host gets the same names, and so the data. Returns the named volumes.
 pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec<CreateVolume> {
     let CreateContainer { replica, spec, volumes, .. } = container;
     spec.mounts.extend(declared_mounts(&spec.mounts, &image.volumes));

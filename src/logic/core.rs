@@ -76,7 +76,7 @@ use muster_model::{AppName, HostFacts, HostId, Moment, NameTable, NetworkIntent,
 /// After a start or a reconnect, nothing is planned or started until digests were exchanged, or for this long.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A gap between two events that indicates that this agent was paused, as timers alone fire several times per second.
-/// It then synchronizes before it makes decisions.
+/// The agent then synchronizes before it makes decisions.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// In a large cluster, a host processes and forwards updates in batches. The interval is this duration times the number
 /// of hosts. While a thousand hosts start containers, updates never stop, and each batch takes milliseconds of CPU time.
@@ -119,9 +119,9 @@ pub struct Core {
     last: Moment,
     /// Hosts that were not completely synchronized since they joined or returned, with the deadline for that.
     unsettled: BTreeMap<HostId, Moment>,
-    /// Data that this host is fetching from others.
+    /// Data that this host is fetching from other hosts.
     transfers: Transfers,
-    /// The large revision that others are fetching from this host.
+    /// The large revision that other hosts are fetching from this host.
     cutter: ChunkCache,
     /// End of the initial synchronization.
     settle_until: Moment,
@@ -146,13 +146,13 @@ pub struct Core {
     derived_from: Option<InputVersion>,
     /// The input when network configuration and names were last derived.
     published_from: Option<Fingerprint>,
-    /// Whether they may be outdated.
+    /// Whether network configuration and names may be outdated.
     publish_waits: bool,
-    /// Time at which they are derived again.
+    /// Time at which network configuration and names are derived again.
     next_publish: Moment,
     /// Time of the next batch of updates.
     next_batch: Moment,
-    /// Whether any are pending.
+    /// Whether any updates are pending.
     batch_waits: bool,
     network: Option<Arc<NetworkIntent>>,
     /// The network configuration that is applied in the kernel.

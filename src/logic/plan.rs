@@ -117,7 +117,7 @@ pub fn decide(
             planner.set_preferences();
             planner.pin_volumes();
             planner.advance_snapshot();
-            // Replicas are replaced once they have stopped, so that old and new ones never run side by side.
+            // Replicas are replaced once they have stopped, so that old and new replicas never run side by side.
             if !matches!(
                 planner.snapshot_stage(),
                 SnapshotStage::Stopping | SnapshotStage::Failing | SnapshotStage::StoppingToRestore
@@ -247,7 +247,7 @@ fn sizes(
     view.sizes.cloned().unwrap_or_else(|| carried_on(revision, before.unwrap_or(&BTreeMap::new())))
 }
 
-/// Returns the previous specs of deployments whose new ones are not proven yet.
+/// Returns the previous specs of deployments whose new specs are not proven yet.
 fn previous_specs<'a>(
     view: &ClusterView<'a>,
     revision: &'a SealedRevision,
@@ -296,14 +296,14 @@ struct Planner<'a> {
     revision: &'a SealedRevision,
     /// The desired state of each deployment.
     targets: &'a Targets<'a>,
-    /// The previous state that some of their replicas still have.
+    /// The previous state that some of the deployments' replicas still have.
     old_targets: &'a Targets<'a>,
     rollouts: BTreeMap<ServiceName, Rollout>,
     previous: Option<&'a Plan>,
     /// Plans of other coordinators that the previous one did not know: made during a partition.
     concurrent_plans: Vec<&'a Plan>,
     load: Load,
-    /// Usage of the project's limits; `None` if it has none.
+    /// Usage of the project's limits; `None` if the project has none.
     quota: Option<QuotaUsage>,
     /// The highest generation of each replica in any plan or on any host.
     highest: BTreeMap<&'a ReplicaId, Generation>,
@@ -320,13 +320,13 @@ struct Planner<'a> {
     failover_budget: Option<usize>,
     /// Number of replicas placed by this plan.
     n_placed: usize,
-    /// The ranked hosts for the last placed deployment, which is usually also the next one.
+    /// The ranked hosts for the last placed deployment, which is usually also the next to be placed.
     ranking: Option<((ServiceName, RevisionId), Ranking<'a>)>,
     requeue_after: Option<Duration>,
     runs: BTreeMap<ServiceName, Runs>,
     gangs: BTreeMap<ServiceName, GangState>,
     move_backoffs: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
-    /// Generations of failed moves that are higher than the current ones, by service and index.
+    /// Generations of failed moves that are higher than the current generations, by service and index.
     abandoned: BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     /// The last processed request of each host.
     handled_requests: BTreeMap<HostId, u64>,
@@ -391,7 +391,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Loads the previous plan, those from other sides of a partition, and the state reported by hosts.
+    /// Loads the previous plan, the plans from other sides of a partition, and the state reported by hosts.
     fn load_previous(&mut self, rivals: Vec<&'a Plan>) {
         for plan in self.previous.into_iter().chain(rivals.iter().copied()) {
             for assignment in plan.assignments.iter().chain(&plan.away) {
@@ -415,7 +415,7 @@ impl<'a> Planner<'a> {
         self.load_runs();
     }
 
-    /// Returns the assignments of a service, except for outgoing ones.
+    /// Returns the assignments of a service, except for outgoing replicas.
     fn of_service(&self, service: &ServiceName) -> impl Iterator<Item = &Assignment> {
         let first = ReplicaId { app: self.app.clone(), service: service.clone(), index: 0 };
         let service = service.clone();
@@ -427,7 +427,7 @@ impl<'a> Planner<'a> {
         ReplicaId { app: self.app.clone(), service: service.clone(), index }
     }
 
-    /// Returns the addresses of services, including removed ones while they still have a replica.
+    /// Returns the addresses of services, including removed services while they still have a replica.
     fn addresses(&self) -> Vec<ServiceAddress> {
         let before = self.previous.map(|plan| plan.addresses.as_slice()).unwrap_or_default();
         let mut all = match self.revision.intent {

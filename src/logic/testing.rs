@@ -21,7 +21,7 @@ use muster_model::{
 
 /// A cluster as seen by host 1.
 pub struct Cluster {
-    /// State shared by its hosts.
+    /// State shared by the cluster's hosts.
     pub state: State,
     /// Liveness of each host.
     pub liveness: BTreeMap<HostId, Liveness>,

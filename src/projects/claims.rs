@@ -1,5 +1,5 @@
-//! Lists what a revision uses that its project does not own. A member keeps what an operator has deployed, and can add
-//! none of it.
+//! Lists what a revision uses that its project does not own. A member keeps what an operator has deployed, but cannot
+//! add such claims.
 
 mod requests;
 mod sites;
@@ -15,17 +15,16 @@ use muster_model::{
     NetworkSpec, PROJECT_FOLDER_LABEL, Placement, PublishedPort, Revision, ServiceName, VolumeSpec,
 };
 
-/// Lowest port that a member may publish. Those below are for the hosts' own services and for sites.
+/// Lowest port that a member may publish. Lower ports are for the hosts' own services and for sites.
 const PORT_MIN: u16 = 1024;
 const OPERATOR_HINT: &str = "remove it, or ask an operator to deploy the app with it once";
 
 /// Something that a member may not add to a project.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Claim {
-    /// What it is, as in "members may not use …".
+    /// What is claimed, as in "members may not use …".
     pub(crate) description: String,
-    /// Distinguishes claims with the same text that give different access. It is not shown, and may contain
-    /// credentials.
+    /// Distinguishes claims with the same text that give different access. Never shown, and may contain credentials.
     pub(crate) detail: String,
     /// What the member can do instead.
     pub(crate) hint: String,
@@ -52,7 +51,7 @@ impl Claims<'_> {
             // The role decides.
             app: _,
             intent: _,
-            // The coordinator sets these.
+            // The coordinator sets these fields.
             sequence: _,
             parents: _,
             // See `complete` and `review`.
@@ -90,9 +89,9 @@ impl Claims<'_> {
             autoscale: _,
             // See `escapes`.
             backup: _,
-            // The agent drops those that a member adds.
+            // The agent drops the middlewares that a member adds.
             middlewares: _,
-            // They only concern the app itself.
+            // These fields only concern the app itself.
             replicas: _,
             depends_on: _,
             restart: _,
@@ -285,7 +284,7 @@ fn devices(service: &ServiceName, deployment: &Deployment, placement: &Placement
         replica_data: _,
         linked: _,
         per_host: _,
-        // They only choose among the hosts.
+        // These fields only choose among the hosts.
         constraints: _,
         spread: _,
         preferred_host: _,

@@ -7,7 +7,7 @@ use muster_logic::state::State;
 use muster_model::{AppData, DockerSocket, Intent, ProjectEntry, Revision, is_path_name};
 
 /// Limits the read-only Docker sockets of a project with members to that project. A service keeps the scope that it
-/// has, unless it is wider and an operator deploys.
+/// has, unless that scope is wider and an operator deploys.
 pub fn limit_sockets(state: &State, requested: &mut Revision, is_member: bool) {
     let app = requested.app.clone();
     let has_members = entries(state)
@@ -17,7 +17,7 @@ pub fn limit_sockets(state: &State, requested: &mut Revision, is_member: bool) {
             state.winner(&app).and_then(|it| it.deployment(name)?.container.docker_socket(&app));
         let is_limited = match before {
             Some(DockerSocket::Project(_)) => true,
-            // It is locked, so a member cannot change it.
+            // The service is locked, so a member cannot change it.
             Some(DockerSocket::ReadOnly) if is_member => false,
             Some(DockerSocket::ReadOnly | DockerSocket::Cluster) | None => is_member || has_members,
         };

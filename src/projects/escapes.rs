@@ -8,9 +8,9 @@ use muster_model::{
     Revision, ServiceRules, Tuning, clean_path, leaves_volume,
 };
 
-/// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
+/// Log drivers that only write to Docker's own folder. Other drivers connect to servers from the host.
 const LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
-/// Limits that let a process take precedence over those of the host.
+/// Limits that let a process take precedence over the host's processes.
 const PRIORITY_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 /// Security options that only take permissions away.
 const SAFE_OPTIONS: [&str; 3] =
@@ -47,7 +47,7 @@ pub(crate) fn in_run(revision: &Revision, extras: &Extras) -> Vec<String> {
     in_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
 }
 
-/// Returns the same for a service or job.
+/// Returns what gives a service or job access to its host.
 pub(crate) fn in_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
     let containers = deployment.containers().flat_map(|spec| in_container(revision, spec));
     let ServiceRules { before, after, volumes: _ } = &deployment.backup;
@@ -83,7 +83,7 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
         image: _,
         hostname: _,
         secret_variables: _,
-        // Docker only accepts those of the container's own namespaces.
+        // Docker only accepts the sysctls of the container's own namespaces.
         sysctls: _,
         pull_policy: _,
         command: _,
@@ -114,11 +114,11 @@ fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     let options = security_opt.iter().filter(|one| !SAFE_OPTIONS.contains(&one.as_str()));
     let priorities = ulimits.keys().filter(|name| PRIORITY_ULIMITS.contains(&name.as_str()));
     let is_harmless = |key: &str| match key {
-        // The agent has checked it. The options of a run have no image.
+        // The agent has checked the pin. The options of a run have no image.
         IMAGE_PIN_LABEL => !container.image.is_empty(),
-        // They only affect which image of the same repository the service gets.
+        // These labels only affect which image of the same repository the service gets.
         IMAGE_SOURCE_LABEL | PULL_INTERVAL_LABEL => true,
-        // It only affects how long a job of the same app is kept.
+        // This label only affects how long a job of the same app is kept.
         ONE_OFF_LABEL => true,
         DOCKER_API_LABEL => container.docker_socket(&revision.app).is_some(),
         _ => false,
@@ -172,7 +172,7 @@ fn in_tuning(tuning: &Tuning) -> impl Iterator<Item = String> + use<> {
         block_io: _,
     } = tuning;
     let keys = [
-        // Runtimes read options from them.
+        // Runtimes read options from annotations.
         ("annotations", !annotations.is_empty()),
         ("cpu_rt_period", cpu_rt_period.is_some()),
         ("cpu_rt_runtime", cpu_rt_runtime.is_some()),
@@ -232,7 +232,7 @@ fn host_path(revision: &Revision, mount: &Mount) -> Option<String> {
     }
 }
 
-/// Agents write files to the host: those of a folder by their path below the folder.
+/// Agents write files to the host, and place the files of a folder by their path below the folder.
 fn stray_file(file: &FileSpec) -> Option<String> {
     // `claims` checks `external`.
     let FileSpec { target, mount, mode, external: _, content: _, uid: _, gid: _, secret: _ } = file;

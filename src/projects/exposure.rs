@@ -1,5 +1,5 @@
 //! Decides which labels of a shared project the Docker sockets of other projects show. Proxies and other tools act on
-//! labels with their own privileges, so they only get those that muster has understood and checked.
+//! labels with their own privileges, so they only get the labels that muster has understood and checked.
 //!
 //! If one label for a proxy fails, the whole app shows none: that label may be the one that protects a site.
 

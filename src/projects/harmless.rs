@@ -45,7 +45,7 @@ reviewed! {
     // `claims` checks the variables of the cluster, and which templates a name may have.
     SecretVariables { values, of_cluster, files }
     Templates { service, slot, labels }
-    // They only select and answer requests for the host names of their route.
+    // These settings only select and answer requests for the host names of their route.
     ProxyRule { rank, matcher, redirects }
     RateLimit { requests, period_ms, burst }
     Redirect { to, keep_path, permanent }

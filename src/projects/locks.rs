@@ -1,7 +1,7 @@
 //! Finds the locked services of a revision, and what members could use to get around a lock.
 //!
-//! A service with [`escapes`] is locked: whoever changes it or runs a command in it controls the host. So are the other
-//! members of its pod, and the service that authorizes its requests.
+//! A service with [`escapes`] is locked: anyone who changes it or runs a command in it controls the host. So are the
+//! other members of its pod, and the service that authorizes its requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use muster_model::{
     Deployment, Job, Placement, Replicas, Revision, ScaleMetric, ServiceName, host_matches,
 };
 
-/// The network of services that name none. It is open to all of them.
+/// The network of services that name none. It is open to all services.
 const DEFAULT_NETWORK: &str = "default";
 
 /// The locked services and jobs of a revision.
 pub(crate) struct Locks<'r> {
     revision: &'r Revision,
-    /// Why each is locked, as in "it has …". No list is empty.
+    /// Why each service is locked, as in "it has …". No list is empty.
     reasons: BTreeMap<&'r ServiceName, Vec<String>>,
 }
 
@@ -27,7 +27,8 @@ impl<'r> Locks<'r> {
         Self::spreading_from(revision, |_| true)
     }
 
-    /// Like [`Self::of`], but only services for which `spreads` holds pass their lock on. Each costs a pass over all others.
+    /// Like [`Self::of`], but only services for which `spreads` holds pass their lock on. Each such service costs a
+    /// pass over all other services.
     pub(crate) fn spreading_from(
         revision: &'r Revision,
         spreads: impl Fn(&ServiceName) -> bool,
@@ -50,7 +51,7 @@ impl<'r> Locks<'r> {
         locks
     }
 
-    /// Returns the open services that control who reaches a locked one.
+    /// Returns the open services that control who reaches a locked service.
     fn trusted_by(&self, locked: &ServiceName) -> Vec<(&'r ServiceName, String)> {
         let Some(deployment) = self.revision.deployment(locked) else { return Vec::new() };
         let servers: Vec<String> = auth_hosts(deployment).collect();
@@ -92,7 +93,7 @@ impl<'r> Locks<'r> {
         containers.any(|container| tag_of(&container.image) == tag_of(reference))
     }
 
-    /// Returns the names of the volumes that locked services mount, and of those that open ones do.
+    /// Returns the names of the volumes that locked services mount, and of the volumes that open services mount.
     pub(crate) fn volumes(&self) -> [BTreeSet<&'r String>; 2] {
         let names = |(_, deployment): (&ServiceName, &'r Deployment)| {
             let specs =
@@ -113,7 +114,7 @@ impl<'r> Locks<'r> {
         all.filter(|(_, host)| !is_ours(host)).collect()
     }
 
-    /// Returns everything but volumes that the open services share with locked ones.
+    /// Returns everything but volumes that the open services share with locked services.
     pub(crate) fn claims(&self) -> BTreeSet<Claim> {
         let mut claims = BTreeSet::new();
         for (name, open) in self.open() {
@@ -131,7 +132,8 @@ impl<'r> Locks<'r> {
         Claim { description, detail, hint: "remove it, or ask an operator".to_owned() }
     }
 
-    /// Returns how an open service reaches a locked one, or gets traffic that is meant for it, with [`Claim::detail`].
+    /// Returns how an open service reaches a locked service, or gets traffic that is meant for that service, with
+    /// [`Claim::detail`].
     fn shared(
         &self,
         (name, open): (&ServiceName, &Deployment),
@@ -260,7 +262,7 @@ fn with_state_of(old: &Deployment, mut new: Deployment) -> Deployment {
     }
     (new.attempt, new.order, new.held) = (old.attempt, old.order, old.held);
     new.request.clone_from(&old.request);
-    // Agents fill these in, so a revision from a file has none.
+    // Agents fill in these fields, so they are empty in a revision from a file.
     let Placement { offered, data_host, data_from, replica_data, shared, .. } = &mut new.placement;
     keep_if_unset(offered, &old.placement.offered);
     keep_if_unset(data_host, &old.placement.data_host);

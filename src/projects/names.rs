@@ -41,7 +41,7 @@ pub(crate) fn with_sample_values(name: &str) -> Option<String> {
     })
 }
 
-/// Returns true for a name that Docker accepts. Others could be read as a path.
+/// Returns true for a name that Docker accepts. Other names could be read as a path.
 pub(crate) fn is_valid_name(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
 }

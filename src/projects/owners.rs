@@ -20,14 +20,14 @@ const ANONYMOUS_DIGITS: usize = 12;
 /// The default port of the dashboard.
 const DASHBOARD_PORT: u16 = 7443;
 
-/// Whose something is, as one project sees it.
+/// The owner of an object, as one project sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// It is the project's, or free for the first project that asks.
+    /// The object belongs to the project, or is free for the first project that asks.
     Project,
-    /// Another project or a host has it.
+    /// Another project or a host has the object.
     Other,
-    /// muster uses it.
+    /// muster uses the object.
     Muster,
 }
 
@@ -65,7 +65,7 @@ impl<'s, K: Ord> Users<'s, K> {
 #[derive(Debug, Default)]
 struct Names<'s> {
     all: Users<'s, String>,
-    /// The text before the first template, unless it is empty: such a name normally starts with that of its own app.
+    /// The text before the first template, unless it is empty: such a name normally starts with the name of its app.
     prefixes: Users<'s, String>,
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct Owners<'s> {
     /// The volumes that apps have created, including apps that are down.
     volumes: Names<'s>,
     external_volumes: Users<'s, String>,
-    /// Networks by their own names, and external ones by the name that they share.
+    /// Networks by their own names, and external networks by the name that they share.
     networks: Users<'s, String>,
     external_networks: Users<'s, String>,
     /// The networks of earlier revisions too.
@@ -286,7 +286,7 @@ impl<'s> Owners<'s> {
         Owner::unless(self.proxy_names.has_other(app, name))
     }
 
-    /// A built image has the source of its project. An id could be that of any image.
+    /// A built image has the source of its project. An id could belong to any image.
     pub(crate) fn image(&self, app: &AppName, reference: &str) -> Owner {
         let name = repository(reference);
         let is_id = name == "sha256" || reference.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -39,7 +39,7 @@ fn locked(service: &ServiceName, reason: &str) -> ApiError {
 ///
 /// # Errors
 ///
-/// If one of them may be locked, also in a revision that is still being replaced.
+/// If one of the containers may be locked, also in a revision that is still being replaced.
 pub fn check_console(state: &State, app: &AppName, name: &ServiceName) -> Result<(), ApiError> {
     let Some(plan) = state.plan(app) else { return Ok(()) };
     let runs = || plan.runs.get(name).into_iter().flat_map(|runs| runs.runs.values());
@@ -58,7 +58,7 @@ pub fn check_console(state: &State, app: &AppName, name: &ServiceName) -> Result
 ///
 /// # Errors
 ///
-/// If it changes a locked service or job, or its options reach outside of the project.
+/// If the run changes a locked service or job, or its options reach outside of the project.
 pub fn check_run(
     state: &State,
     app: &AppName,
@@ -87,7 +87,7 @@ pub fn check_run(
         // See `escapes`.
         cap_add: _,
         labels: _,
-        // They give it nothing that its service lacks.
+        // These options give the run nothing that its service lacks.
         cap_drop: _,
         service_ports: _,
         use_aliases: _,
@@ -124,7 +124,7 @@ fn foreign_image(state: &State, member: &str, image: &str) -> Option<Claim> {
 ///
 /// # Errors
 ///
-/// If its name is outside of the project, or that of a locked service's volume.
+/// If its name is outside of the project, or belongs to a locked service's volume.
 pub fn check_volume(state: &State, app: &AppName, name: &str) -> Result<(), ApiError> {
     let is_locked = locked_volumes(state, app).iter().any(|locked| may_equal(locked, name));
     if is_valid_name(name) && !is_locked && Owners::of(state).volume(app, name) == Owner::Project {
@@ -138,7 +138,8 @@ pub fn check_volume(state: &State, app: &AppName, name: &str) -> Result<(), ApiE
 ///
 /// # Errors
 ///
-/// Unless it belongs to a project in which the member deploys, and the member may enter all services that mount it.
+/// Unless the volume belongs to a project in which the member deploys, and the member may enter all services that mount
+/// it.
 pub fn check_files(state: &State, member: &str, volume: &str) -> Result<(), ApiError> {
     let mounts_it = |revision: &Revision| {
         revision.volumes.keys().any(|key| revision.volume_names(key, 0, None).contains(volume))
@@ -164,8 +165,8 @@ pub fn check_files(state: &State, member: &str, volume: &str) -> Result<(), ApiE
     Ok(())
 }
 
-/// Returns true if a member may replace an image: it is allowed for one of the projects in which the member deploys,
-/// and no locked service of that project has it.
+/// Returns true if a member may replace an image: the image is allowed for one of the projects in which the member
+/// deploys, and no locked service of that project uses it.
 fn may_replace(
     state: &State,
     member: &str,
@@ -201,7 +202,8 @@ pub fn check_pull(state: &State, member: &str, reference: &str) -> Result<(), Ap
 ///
 /// # Errors
 ///
-/// If it would replace an image of others, or has options that reach the host or use the cluster's logins to push.
+/// If the build would replace another project's image, or has options that reach the host or use the cluster's logins
+/// to push.
 pub fn check_build(state: &State, member: &str, build: &BuildImage) -> Result<(), ApiError> {
     let BuildKitOptions {
         remote,

@@ -1,4 +1,4 @@
-//! The check of a member's revision. It only reads the cluster's state, so it comes before anything is contacted.
+//! The check of a member's revision. It only reads the cluster's state, so it runs before anything is contacted.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +79,7 @@ pub fn removal_advice(state: &State, requested: &Revision) -> Option<Advice> {
     })
 }
 
-/// Returns why a service that was locked for the reasons `had` cannot be deployed with those it has `now`.
+/// Returns why a service that was locked for the reasons `had` cannot be deployed with the reasons that it has `now`.
 fn changed_lock(name: &ServiceName, had: &[String], now: &[String]) -> Vec<Refusal> {
     let added = now.iter().filter(|reason| !had.contains(reason)).map(|reason| {
         let message = format!("members may not deploy service `{name}` with {reason}");
@@ -93,7 +93,7 @@ fn changed_lock(name: &ServiceName, had: &[String], now: &[String]) -> Vec<Refus
     all
 }
 
-/// Returns true if a revision has an order or a location of data that is not copied from a stored one.
+/// Returns true if a revision has an order or a location of data that is not copied from a stored revision.
 fn moves_data(state: &State, requested: &Revision) -> bool {
     // The coordinator sets the other fields.
     let Origin { host, command, at: _, by: _, asked: _, snapshot: _ } = &requested.origin;

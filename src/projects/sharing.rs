@@ -1,5 +1,5 @@
-//! What the cluster remembers about a project that members have deployed. It outlasts their roles, and the history of
-//! the app, which they can push out.
+//! What the cluster remembers about a project that members have deployed. The record outlasts the members' roles and
+//! the app's history, which members can push out.
 
 use std::collections::BTreeSet;
 

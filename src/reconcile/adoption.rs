@@ -1,5 +1,5 @@
 //! Decides how muster takes over a project of Docker Compose on this host: which replica replaces which container, and
-//! whether the old containers have to run again. They can come back until all services are ready.
+//! whether the old containers have to run again. The old containers can come back until all services are ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub enum Next {
     Wait,
     /// All services are ready: the old containers are no longer needed.
     Keep,
-    /// Stop muster's containers and start the old ones, for this reason.
+    /// Stop muster's containers and start the old containers, for this reason.
     Return(String),
     /// Nothing was changed, or the old containers run and nobody else wants to.
     Forget,
@@ -38,7 +38,7 @@ pub fn begin(app: &AppName, containers: Vec<ComposeContainer>, until: WallSecond
         containers.sort_by_key(|container| (!container.running, container.number));
         let n_running = containers.iter().filter(|container| container.running).count().max(1);
         all.extend(containers.into_iter().enumerate().map(|(position, container)| {
-            // Containers that do not run leave with the first one.
+            // Containers that do not run leave with the first replica.
             let index = if position < n_running { position + 1 } else { 1 };
             let index = u32::try_from(index).unwrap_or(u32::MAX);
             let service = ServiceName::new(&service);
@@ -46,7 +46,7 @@ pub fn begin(app: &AppName, containers: Vec<ComposeContainer>, until: WallSecond
             Predecessor { replica, container, taken: false, volumes: BTreeMap::new() }
         }));
     }
-    // The old order is that of their dependencies.
+    // The old containers are in dependency order.
     all.sort_by_key(|predecessor| order.iter().position(|id| *id == predecessor.container.id));
     Adoption { stage: AdoptionStage::Trying, until, containers: all }
 }
@@ -72,8 +72,8 @@ pub fn inherited(
     pairs.collect()
 }
 
-/// Returns the next step. `runs` is whether the app should run in the cluster, and `statuses` are those of its replicas
-/// on this host.
+/// Returns the next step. `runs` is whether the app should run in the cluster, and `statuses` are the statuses of its
+/// replicas on this host.
 pub fn next(adoption: &Adoption, runs: bool, statuses: &[ReplicaStatus], now: WallSeconds) -> Next {
     match &adoption.stage {
         AdoptionStage::Returning(reason) => return Next::Return(reason.clone()),

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 
 use muster_model::WallSeconds;
 
-/// The app in the labels of these volumes. No app can have this name.
+/// The app in the labels of set-aside volumes. No app can have this name.
 pub const APP: &str = "muster.former";
 /// How long data is kept.
 pub const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -30,25 +30,25 @@ const PLAUSIBLE_TIME_MIN: WallSeconds = WallSeconds(1_700_000_000);
 pub enum Reason {
     /// A standby copy has taken over. The data has the writes that the copy missed.
     Superseded,
-    /// Another copy has taken its place at a user's request.
+    /// Another copy has taken the volume's place at a user's request.
     Replaced,
-    /// It was left behind by a move to another host.
+    /// The volume was left behind by a move to another host.
     Moved,
-    /// A backup was restored over it.
+    /// A backup was restored over the volume.
     Restored,
-    /// It is a standby copy, and the host of the original is lost.
+    /// The volume is a standby copy, and the host of the original is lost.
     HostLost,
-    /// It is a standby copy, and the original belongs to an app that is down and is no longer copied.
+    /// The volume is a standby copy, and the original belongs to an app that is down and is no longer copied.
     AppDown,
-    /// It is a standby copy, and the original has since lost most of its files or started over.
+    /// The volume is a standby copy, and the original has since lost most of its files or started over.
     Emptied,
-    /// It is the start of a move from a host that was then removed.
+    /// The volume is the start of a move from a host that was then removed.
     Incomplete,
-    /// It is an anonymous volume, and its replica was removed or has left the host.
+    /// The volume is anonymous, and its replica was removed or has left the host.
     ReplicaLeft,
-    /// It is a snapshot from before an update.
+    /// The volume is a snapshot from before an update.
     Snapshot,
-    /// It is the start of a snapshot.
+    /// The volume is the start of a snapshot.
     PartialSnapshot,
     /// The host learned of `down -v` too late to act on it.
     Removed,
@@ -130,27 +130,27 @@ impl Reason {
 pub struct SetAsideVolume {
     /// Docker name of the volume that had the data.
     pub original: String,
-    /// Why it was set aside.
+    /// Why the volume was set aside.
     pub reason: Reason,
-    /// When it was set aside.
+    /// When the volume was set aside.
     pub at: WallSeconds,
 }
 
 impl SetAsideVolume {
-    /// Recognises such a volume by its labels. Returns `None` for all others, whatever their name.
+    /// Recognises a set-aside volume by its labels. Returns `None` for all other volumes, whatever their name.
     pub fn of(name: &str, app: &str, key: &str) -> Option<Self> {
         let reason = Reason::ALL.into_iter().find(|reason| app == APP && reason.key() == key)?;
         let (original, at) = split(name)?;
         Some(Self { original: original.to_owned(), reason, at })
     }
 
-    /// Returns its Docker name.
+    /// Returns the volume's Docker name.
     pub fn name(&self) -> String {
         let at = i64::try_from(self.at.0).ok().and_then(|at| Timestamp::from_second(at).ok());
         format!("{}{INFIX}{}", self.original, at.unwrap_or_default().strftime(TIME_FORMAT))
     }
 
-    /// Returns when it is deleted, or `None` if only a user removes it.
+    /// Returns when the volume is deleted, or `None` if only a user removes it.
     pub fn expires(&self) -> Option<WallSeconds> {
         let expires = !matches!(self.reason, Reason::Superseded | Reason::Moved)
             && self.at >= PLAUSIBLE_TIME_MIN;
@@ -167,8 +167,8 @@ pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
     Some((original, WallSeconds(u64::try_from(at.timestamp().as_second()).ok()?)))
 }
 
-/// Returns the volumes to delete now: those that have expired and surplus snapshots, or else the oldest one if the disk
-/// is full.
+/// Returns the volumes to delete now: expired volumes and surplus snapshots, or else the oldest volume if the disk is
+/// full.
 pub fn due(all: &[SetAsideVolume], now: WallSeconds, is_disk_full: bool) -> Vec<&SetAsideVolume> {
     let snapshots = || all.iter().filter(|volume| volume.reason == Reason::Snapshot);
     let is_surplus = |volume: &SetAsideVolume| {

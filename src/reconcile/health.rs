@@ -22,7 +22,7 @@ const OTHER_PORTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shortest interval between probes of a closed port. Most programs listen within a second, so the interval starts here
 /// and grows with the time that has passed.
 const PORT_INTERVAL_MIN_MS: u64 = 20;
-/// The same for early runs of the engine's check, which start a process in the container.
+/// Minimum interval for early runs of the engine's check, which start a process in the container.
 const EARLY_INTERVAL_MIN_MS: u64 = 250;
 /// Longest interval between probes of a port that nothing waits for.
 const IDLE_INTERVAL_MAX_MS: u64 = 10_000;
@@ -62,9 +62,9 @@ pub enum ProbeResult {
 pub struct ProbeTarget<'a> {
     /// The container's id in the engine.
     pub container: String,
-    /// Counts its starts.
+    /// Number of the container's starts.
     pub start: u32,
-    /// Its checks.
+    /// The container's checks.
     pub checks: &'a Checks,
     /// Ports to probe until they are open.
     pub ports: BTreeMap<u16, PortNeed>,
@@ -73,7 +73,7 @@ pub struct ProbeTarget<'a> {
     pub early: Option<(Check, i64)>,
     /// Address of the container.
     pub address: Option<Ipv4Addr>,
-    /// Whether it was ready before this agent started, which counts until a check fails.
+    /// Whether the container was ready before this agent started, which counts until a check fails.
     pub was_ready: bool,
 }
 
@@ -114,9 +114,9 @@ struct CheckState {
     verdict: Verdict,
     /// Reason of the last failure.
     reason: Option<String>,
-    /// Since when it has been successful.
+    /// Since when the check has been successful.
     passing_since: Option<Moment>,
-    /// What a closed port means for its replica.
+    /// What a closed port means for the replica.
     need: PortNeed,
     /// Whether a public port was closed, or an awaited one has stayed so for too long.
     is_waived: bool,
@@ -155,7 +155,7 @@ pub struct HealthMachine {
 }
 
 impl HealthMachine {
-    /// Creates it without containers.
+    /// Creates the machine without containers.
     pub fn new(rng: Rng) -> Self {
         Self { watches: BTreeMap::new(), last: 0, rng }
     }

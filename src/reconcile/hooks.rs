@@ -30,13 +30,13 @@ pub(super) enum InitAction<'a> {
 
 /// State of the init containers of a replica that has no main container yet.
 pub(super) enum InitState {
-    /// One is running, with a description.
+    /// An init container is running, with a description.
     Running(String),
     /// One has failed and is not retried.
     Failed {
-        /// Name of its container.
+        /// Name of the init container.
         container: String,
-        /// Its exit code.
+        /// The container's exit code.
         exit_code: Option<i64>,
     },
 }
@@ -58,7 +58,7 @@ impl HostMachine {
             let (place, id, started) =
                 (key(item.assignment), container.id.clone(), container.started);
             let Some(recalled) = self.recalled.remove(&place) else { continue };
-            // Its name may have changed in the meantime.
+            // The container's name may have changed in the meantime.
             let ran = recalled.container.is_some() && recalled.phase == Phase::Running;
             let by_hand = recalled.past.stopped_by_hand;
             if !ran && !by_hand {
@@ -110,7 +110,7 @@ impl HostMachine {
             };
             match container.state {
                 ContainerState::Exited { code: 0, .. } => {}
-                // It was created but never started. Running it again does both.
+                // The container was created but never started. Running the step again creates and starts it.
                 ContainerState::Created => return InitAction::Step(number, step),
                 ContainerState::Running
                 | ContainerState::Paused
@@ -188,7 +188,7 @@ impl HostMachine {
         let steps = hooks.steps(assignment.leads).enumerate();
         let found = steps
             .filter_map(|(index, (number, _))| Some((index + 1, self.step(assignment, number)?)));
-        // The latest existing one.
+        // The latest existing init container.
         let (index, container) = found.last()?;
         match container.state {
             ContainerState::Exited { code: 0, .. } | ContainerState::Created => None,

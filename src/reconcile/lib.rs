@@ -60,8 +60,8 @@ const OTHER_OPERATIONS_MAX: usize = 16;
 /// How long a container keeps running after its endpoint was removed on all hosts, so that packets on their way still
 /// arrive.
 const GRACE_PERIOD: Duration = Duration::from_millis(700);
-/// Maximum time to wait until all live hosts confirm that they have removed its endpoint. A hanging or older host must
-/// not block an update.
+/// Maximum time to wait until all live hosts confirm that they have removed a container's endpoint. A hanging or older
+/// host must not block an update.
 const ENDPOINT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between attempts of a start that waits, for example for a file server.
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -71,39 +71,39 @@ pub const ACK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica that should run on this host.
 #[derive(Debug, Clone)]
 pub struct Desired<'a> {
-    /// Its assignment in the plan.
+    /// The replica's assignment in the plan.
     pub assignment: &'a Assignment,
-    /// Its deployment.
+    /// The replica's deployment.
     pub deployment: Cow<'a, Deployment>,
-    /// Name of its container in Docker while it is the current one.
+    /// Docker name of the container while it is the replica's current container.
     pub name: String,
-    /// Docker name of each of its networks.
+    /// Docker name of each of the replica's networks.
     pub networks: BTreeMap<String, NetworkName>,
-    /// Its share of the devices assigned to its pod; `None` if the plan contains a wrong number.
+    /// The replica's share of the devices assigned to its pod; `None` if the plan contains a wrong number.
     pub devices: Option<&'a [Vec<String>]>,
-    /// Limits that override those in its spec.
+    /// Limits that override the limits in the replica's spec.
     pub size: Size,
     /// Resources of this host.
     pub capacity: Capacity,
-    /// TCP ports on which it has to listen before it receives traffic, unless its container has a health check.
+    /// TCP ports on which the replica must listen before it gets traffic, unless its container has a health check.
     pub ports: BTreeSet<u16>,
-    /// TCP ports on which the replicas that it replaces accepted connections.
+    /// TCP ports on which the replicas that this replica replaces accepted connections.
     pub served_ports: BTreeSet<u16>,
-    /// The images to fetch before it is replaced.
+    /// The images to fetch before the replica is replaced.
     pub next: Option<NextImages<'a>>,
-    /// It kept running during a partition, and the next plan decides whether it stays. Until then, it is neither
-    /// stopped nor started.
+    /// The replica kept running during a partition, and the next plan decides whether it stays. Until then, it is
+    /// neither stopped nor started.
     pub undecided: bool,
     /// Set if a user has stopped or paused it.
     pub hold: Option<Hold>,
-    /// The last request to its container, such as a restart.
+    /// The last request to the replica's container, such as a restart.
     pub request: Option<Due<'a>>,
-    /// Why it may not run on this host at the moment.
+    /// Why the replica may not run on this host at the moment.
     pub kept_out: Option<&'static str>,
 }
 
 impl Desired<'_> {
-    /// Stops it within `timeout` seconds, unless a user has already stopped or removed it.
+    /// Stops the replica within `timeout` seconds, unless a user has already stopped or removed it.
     pub fn keep_stopped(&mut self, timeout: Option<u32>) {
         let stopped = self.hold.filter(|hold| hold.state.is_stopped());
         self.hold = Some(stopped.unwrap_or(Hold { state: Held::Stopped, timeout }));
@@ -132,11 +132,11 @@ pub struct KnownApp {
     pub applied: u64,
     /// Connection draining time by service and spec, if configured.
     pub drains: BTreeMap<(ServiceName, String), Duration>,
-    /// Minimum draining time of all its services.
+    /// Minimum draining time of all the app's services.
     pub drain_min: Duration,
-    /// The order to remove its volumes, if it has any on this host.
+    /// The order to remove the app's volumes, if it has any on this host.
     pub removal: Option<RemovalOrder>,
-    /// Its anonymous volumes that follow their replica to another host, so that they must stay until they are copied.
+    /// The app's anonymous volumes that follow their replica to another host, and must stay until they are copied.
     pub managed_volumes: BTreeSet<String>,
 }
 
@@ -145,9 +145,9 @@ pub struct KnownApp {
 struct PendingStop {
     since: Moment,
     app: AppName,
-    /// The first plan that does not contain it.
+    /// The first plan that does not contain the container.
     plan: u64,
-    /// Since when its endpoint has been removed on all hosts.
+    /// Since when the container's endpoint has been removed on all hosts.
     gone: Option<Moment>,
 }
 
@@ -164,19 +164,19 @@ struct Instance {
     restarts: u32,
     /// Earliest time of the next attempt.
     next_try: Moment,
-    /// Since when its container has been running.
+    /// Since when the replica's container has been running.
     running_since: Option<Moment>,
-    /// Since when it has been ready.
+    /// Since when the replica has been ready.
     ready_since: Option<Moment>,
-    /// Whether its process has passed all checks once, which ends its start period.
+    /// Whether the replica's process has passed all checks once, which ends its start period.
     has_passed: bool,
-    /// Whether it has been ready, and has not crashed right after that.
+    /// Whether the replica has been ready, and has not crashed right afterwards.
     has_served: bool,
-    /// Whether it has ever stayed ready for [`STABLE_PERIOD`].
+    /// Whether the replica has ever stayed ready for [`STABLE_PERIOD`].
     was_stable: bool,
-    /// Whether the last exit of its container was counted as a failure.
+    /// Whether the last exit of the container was counted as a failure.
     end_counted: bool,
-    /// Whether its container was ever seen running or exited.
+    /// Whether the replica's container was ever seen running or exited.
     ran: bool,
     /// Why the last attempt failed.
     reason: Option<String>,
@@ -186,13 +186,13 @@ struct Instance {
     detail: Option<String>,
     /// Whether the `post_start` hooks have run after the current start.
     post_start_done: bool,
-    /// Whether they failed, so the container was stopped.
+    /// Whether the `post_start` hooks failed, so the container was stopped.
     post_start_failed: bool,
-    /// Its exits since it was last stable.
+    /// The replica's exits since it was last stable.
     streak: Option<ExitStreak>,
     /// Time of the next attempt, on both clocks.
     again: Option<(Moment, WallSeconds)>,
-    /// It was ready before this agent started, and has not been changed since.
+    /// The replica was ready before this agent started, and has not been changed since.
     was_ready: bool,
     /// The init container whose failure was counted, by its id in the engine.
     step_counted: Option<String>,
@@ -238,13 +238,13 @@ struct PendingOperation {
     target: Target,
     starts: bool,
     is_post_start: bool,
-    /// It starts an exited container.
+    /// The operation starts an exited container.
     restarts: bool,
-    /// If it succeeds, the replica is no longer stopped or paused.
+    /// If the operation succeeds, the replica is no longer stopped or paused.
     releases: bool,
-    /// The hash of the spec, if it runs a new container.
+    /// The hash of the spec, if the operation runs a new container.
     spec_hash: Option<String>,
-    /// It has asked the engine for that container, and can no longer turn back.
+    /// The operation has asked the engine for that container, and can no longer turn back.
     is_committed: bool,
 }
 
@@ -388,7 +388,7 @@ impl HostMachine {
         self.seen = seen;
     }
 
-    /// Processes the progress of an operation. With [`Phase::Running`], it is about to ask the engine for its container.
+    /// Processes an operation's progress. [`Phase::Running`] means that it is about to ask the engine for a container.
     pub fn handle_progress(
         &mut self,
         operation: OperationId,
@@ -459,9 +459,9 @@ impl HostMachine {
                     } else {
                         backoff(instance.failures, &mut self.rng)
                     };
-                // Stopping it is intentional, so its exit does not count as another failure.
+                // Stopping the container is intentional, so its exit does not count as another failure.
                 instance.end_counted |= busy.is_post_start || busy.restarts;
-                // It never started, which does not use up an attempt of its restart policy.
+                // The container never started, which does not use up an attempt of its restart policy.
                 instance.restarts = instance.restarts.saturating_sub(u32::from(busy.restarts));
                 if busy.is_post_start {
                     instance.record_exit(now, instance.reason.clone().unwrap_or_default());
@@ -616,8 +616,8 @@ impl HostMachine {
     ) {
         let instance_key = key(desired.assignment);
         // First remove an obsolete generation, as there may only be one writer at a time. A later generation is kept,
-        // so that it is never followed by an older one. If it no longer exists, the coordinator learns about it and
-        // assigns a higher one.
+        // so that it is never followed by an older generation. If its container no longer exists, the coordinator
+        // learns that and assigns a higher generation.
         if self.has_predecessor(desired, wanted)
             || self.newer_than(&instance_key).is_some()
             || self.lacks_devices(desired)
@@ -663,8 +663,8 @@ impl HostMachine {
         }
     }
 
-    /// Returns true if another container still has a device assigned to this one. It is stopping, and this host reacts
-    /// once it has exited.
+    /// Returns true if another container still has a device assigned to this replica. That container is stopping, and
+    /// this host reacts once it has exited.
     fn lacks_devices(&self, desired: &Desired<'_>) -> bool {
         let wanted = desired.devices.iter().copied().flatten().flatten();
         let wanted: BTreeSet<&String> = wanted.collect();
@@ -679,7 +679,7 @@ impl HostMachine {
         self.newest.get(&key.0).copied().filter(|newest| *newest > key.1)
     }
 
-    /// Starts an existing container. `restarts` is 1 if it ran before. Returns false if it has to wait.
+    /// Starts an existing container. `restarts` is 1 if it ran before. Returns false if the start has to wait.
     fn start(
         &mut self,
         now: Moment,
@@ -809,7 +809,7 @@ impl HostMachine {
         next_try > now
     }
 
-    /// Returns true if the engine recently failed to remove it; the removal is retried later.
+    /// Returns true if the engine recently failed to remove the target; the removal is retried later.
     fn in_removal_backoff(&mut self, now: Moment, target: &Target) -> bool {
         let next_try = self.refused.get(target).map(|(_, next_try)| *next_try);
         let Some(next_try) = next_try.filter(|next_try| *next_try > now) else { return false };

@@ -23,14 +23,14 @@ pub enum Operation {
     Run(Box<RunReplica>),
     /// Fetch images, and check that this host can run them.
     Pull {
-        /// The containers that will use them.
+        /// The containers that will use the images.
         containers: Vec<ContainerSpec>,
     },
     /// Start an existing container that is not running.
     Start {
         /// The container's id in the engine.
         container: String,
-        /// Its secret files, which are lost when the host restarts.
+        /// The container's secret files, which are lost when the host restarts.
         secrets: Vec<FileSpec>,
     },
     /// Run the `post_start` hooks. If one fails, stop the container.
@@ -46,7 +46,7 @@ pub enum Operation {
         container: String,
         /// The `pre_stop` hooks. The container is stopped regardless of their result.
         farewell: Option<PreStopHooks>,
-        /// Grace period in seconds; `None` uses that of the spec.
+        /// Grace period in seconds; `None` uses the spec's grace period.
         timeout: Option<u32>,
     },
     /// Stop a container without removing it.
@@ -62,7 +62,7 @@ pub enum Operation {
     Pause {
         /// The container's id in the engine.
         container: String,
-        /// False to unpause it.
+        /// False to unpause the container.
         paused: bool,
     },
     /// Send a signal to the main process of a container.
@@ -114,7 +114,7 @@ pub enum Operation {
     SetVolumeAside {
         /// Name in Docker.
         name: String,
-        /// Why it is removed.
+        /// Why the volume is removed.
         reason: Reason,
     },
 }
@@ -124,17 +124,17 @@ pub enum Operation {
 pub struct RunReplica {
     /// Id of the replica.
     pub replica: ReplicaId,
-    /// Its generation.
+    /// The replica's generation.
     pub generation: Generation,
-    /// Its revision.
+    /// The replica's revision.
     pub revision: RevisionId,
     /// Hash of the spec.
     pub spec_hash: String,
     /// The container's name in Docker, which no other one has.
     pub name: String,
-    /// The name that it gets before it starts, unless a container that is not ours has it.
+    /// The name that the container gets before it starts, unless a container that is not ours has that name.
     pub usual_name: Option<String>,
-    /// Id of the container whose network it shares, in which case it has no networks of its own.
+    /// Id of the container whose network the replica shares, in which case it has no networks of its own.
     pub joins: Option<String>,
     /// The container spec.
     pub container: ContainerSpec,
@@ -144,9 +144,9 @@ pub struct RunReplica {
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// Always `None`: a replica is only assigned to a host once its data is there.
     pub data_from: Option<(HostId, SocketAddr)>,
-    /// Standby copies on this host from which its volumes continue.
+    /// Standby copies on this host from which the replica's volumes continue.
     pub continues: Vec<StandbyPromotion>,
-    /// Whether its successor on this host gets the data of its anonymous volumes.
+    /// Whether the replica's successor on this host gets the data of the anonymous volumes.
     pub keeps_data: bool,
     /// DNS server for the container.
     pub resolver: Ipv4Addr,
@@ -169,7 +169,7 @@ pub struct StandbyPromotion {
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// Number of the takeover.
     pub number: u64,
-    /// Its time.
+    /// Time of the takeover.
     pub at: WallSeconds,
 }
 
@@ -184,7 +184,7 @@ pub struct Observation {
     pub networks: Vec<(String, AppName)>,
     /// Volumes, with their Docker name and app.
     pub volumes: Vec<(String, AppName)>,
-    /// Volumes that replace anonymous ones, with their Docker name and replica.
+    /// Volumes that replace anonymous volumes, with their Docker name and replica.
     pub own_volumes: Vec<(String, ReplicaId)>,
 }
 
@@ -200,8 +200,8 @@ impl Observation {
             all.into_iter().partition(|container| container.step.is_some());
     }
 
-    /// Marks containers without a process as exited, while the engine does not respond. `alive` contains the ids of
-    /// those that have one. Returns whether any container has changed.
+    /// Marks containers without a process as exited, while the engine does not respond. `alive` contains the ids of the
+    /// containers that have a process. Returns whether any container has changed.
     pub fn note_lost(&mut self, alive: &BTreeSet<String>) -> bool {
         let mut any = false;
         for container in self.containers.iter_mut().chain(&mut self.steps) {

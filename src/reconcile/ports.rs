@@ -11,13 +11,13 @@ const PROBED_PORTS_MAX: usize = 8;
 /// What a closed port means for its replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PortNeed {
-    /// Nothing. The result only matters to its successor.
+    /// Nothing. The result only matters to the replica's successor.
     Observed,
-    /// It is ready, but commands do not report success while all such ports are closed.
+    /// The replica is ready, but commands do not report success while all such ports are closed.
     Public,
-    /// It is not ready for a while. Compose files often list ports that a program does not use.
+    /// The replica is not ready for a while. Compose files often list ports that a program does not use.
     Awaited,
-    /// It is not ready, because its predecessor listened there.
+    /// The replica is not ready, because its predecessor listened there.
     Required,
 }
 
@@ -31,7 +31,7 @@ impl PortNeed {
     }
 }
 
-/// Returns the TCP ports on which a replica has to listen before it receives traffic: published and exposed ones.
+/// Returns the TCP ports on which a replica has to listen before it receives traffic: the published and exposed ports.
 /// Returns none if `x-health` determines readiness, if the replica runs to completion, or if several containers of its
 /// pod could be the one that listens.
 pub fn awaited_ports(
@@ -57,7 +57,7 @@ fn listed_ports(deployment: &Deployment) -> impl Iterator<Item = u16> {
     published.map(|port| port.target).chain(exposed.filter_map(|port| port.parse().ok()))
 }
 
-/// Returns the ports to probe: those that the Compose file names, or else the one that the image exposes.
+/// Returns the ports to probe: the ports that the Compose file names, or else the port that the image exposes.
 pub(super) fn probed_ports(desired: &Desired<'_>, own: &Container) -> BTreeMap<u16, PortNeed> {
     let deployment = &*desired.deployment;
     let mut ports = desired.ports.clone();

@@ -32,7 +32,7 @@ impl HostMachine {
             other == own && wanted.get(&(other.clone(), generation)).is_none_or(|it| it.undecided)
         };
         let mut existing = self.seen.containers.iter().chain(&self.seen.steps);
-        // One that is still being created has no container yet.
+        // A predecessor that is still being created has no container yet.
         let mut starting = self.all_starting();
         existing.any(|c| {
             c.replica == *own && !is_desired(wanted, c)

@@ -1,5 +1,5 @@
-//! Fetches the images of a replica's successor while the replica keeps running. The coordinator replaces it once this
-//! host reports them.
+//! Fetches the images of a replica's successor while the replica keeps running. The coordinator replaces the replica
+//! once this host reports the images.
 
 use super::backoff::backoff;
 use super::operation::{Failure, Operation, OperationId};
@@ -11,7 +11,7 @@ use muster_model::{ContainerSpec, Moment, PullStatus, RevisionId, ServiceName};
 pub struct NextImages<'a> {
     /// The successor's revision.
     pub revision: &'a RevisionId,
-    /// All containers of its pod.
+    /// All containers of the replica's pod.
     pub containers: Vec<&'a ContainerSpec>,
 }
 
@@ -30,7 +30,7 @@ fn key_of(desired: &Desired<'_>) -> Option<PullKey> {
 }
 
 impl HostMachine {
-    /// Starts the pulls that are due, and forgets those that no plan asks for.
+    /// Starts the pulls that are due, and forgets the pulls that no plan asks for.
     pub(super) fn pull_next_images(
         &mut self,
         now: Moment,

@@ -143,7 +143,7 @@ impl HostMachine {
         let mut instance = self.instances.remove(&place).unwrap_or_default();
         let since = *instance.running_since.get_or_insert(now);
         if now.since(since) >= STABLE_PERIOD {
-            // An earlier operation would have stopped it by now.
+            // An earlier operation would have stopped the container by now.
             self.stopped_by_us.remove(&container.id);
         }
         let live = self.health.live(&container.id);

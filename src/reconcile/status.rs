@@ -1,4 +1,4 @@
-//! The status of replicas that a host reports to others.
+//! The status of replicas that a host reports to other hosts.
 
 mod history;
 pub(super) mod last_ports;
@@ -42,7 +42,8 @@ impl HostMachine {
             let id = (container.replica.clone(), container.generation);
             let (phase, reason) = if self.leaving.contains_key(&container.id) {
                 if container.state == ContainerState::Lost {
-                    // It cannot be removed while the engine is down, and its successor need not wait for that.
+                    // The container cannot be removed while the engine is down, and its successor need not wait for
+                    // that.
                     continue;
                 }
                 (Phase::Stopping, None)
@@ -52,13 +53,13 @@ impl HostMachine {
                 continue;
             } else {
                 // Removal is pending until another operation ends or the state settles. Without a status, other hosts
-                // would assume that it is gone, and start a second writer or move its volume.
+                // would assume that the container is gone, and start a second writer or move its volume.
                 (Phase::Stopping, None)
             };
             if present.insert(id.clone()) {
                 let since = phase_since(&mut self.phases, &id, phase, wall);
                 let status = unplanned_status(container, phase, reason, since);
-                // It may still finish pending work, and uses DNS with its addresses.
+                // The container may still finish pending work, and uses DNS with its addresses.
                 let of_app = desired.iter().find(|d| d.assignment.replica.app == id.0.app);
                 let known = of_app.map(|of_app| addresses(container, &of_app.networks));
                 let (addresses, ipv6) = (known.unwrap_or_default(), container.ipv6.clone());
@@ -83,7 +84,7 @@ impl HostMachine {
             }
         }
         // The coordinator may not know that a later generation ran here. It learns this from the status, and assigns a
-        // higher one.
+        // higher generation.
         for item in &desired {
             let instance_key = key(item.assignment);
             let Some(newer) = self.blocked_by(item) else { continue };
@@ -207,7 +208,7 @@ impl HostMachine {
             since: {
                 let since = phase_since(&mut self.phases, key, phase, wall);
                 let started = container.as_ref().and_then(history::start_time).filter(|_| runs);
-                // It may have been started before this agent.
+                // The container may have been started before this agent.
                 started.map_or(since, |started| started.min(since))
             },
             again,
@@ -355,7 +356,7 @@ fn reason(
     let is_latest = |reason: &String| failed.is_none_or(|failed| reason.ends_with(failed));
     let crash_loop = instance.crash_loop().filter(is_latest);
     match phase {
-        // It is running now, but users should know about the crash loop.
+        // The replica is running now, but users should know about the crash loop.
         Phase::Running => exit_reason.or(crash_loop),
         Phase::Completed => None,
         Phase::Failed | Phase::Backoff => crash_loop.or_else(|| failed.cloned()).or(exit_reason),

@@ -62,11 +62,11 @@ struct Harness {
     known: BTreeMap<AppName, KnownApp>,
     /// Limits of the replicas.
     size: Size,
-    /// Ports on which they have to listen.
+    /// Ports on which the replicas have to listen.
     ports: BTreeSet<u16>,
-    /// Ports on which their predecessors listened.
+    /// Ports on which the replicas' predecessors listened.
     served_ports: BTreeSet<u16>,
-    /// Whether they are stopped or paused on request.
+    /// Whether the replicas are stopped or paused on request.
     hold: Option<Hold>,
     /// Request to all containers.
     request: Option<ContainerRequest>,
@@ -94,7 +94,6 @@ impl Harness {
         bench
     }
 
-    /// Creates a host that should run one replica with this restart policy.
     /// Lets a container pass its check, and then fail it.
     fn fall_ill(&mut self, container: Container) -> Vec<(OperationId, Operation)> {
         self.observe(&[Container { health: Health::Healthy, ..container.clone() }]);
@@ -604,7 +603,7 @@ fn late_down_with_volumes_sets_them_aside() {
     let late = RemovalOrder { is_late: true, ..RemovalOrder::default() };
     let mut bench = removed_with_volumes(late.clone(), Vec::new());
     assert_eq!(describe(&bench.step()), ["set v aside: Removed"]);
-    // Here it is only late because a container was slow to stop.
+    // Here the removal is only late because a container was slow to stop.
     let mut bench = removed_with_volumes(RemovalOrder::default(), vec![container(1, 1, EXITED)]);
     assert_eq!(describe(&bench.step()), ["remove c1.1"]);
     bench.known.get_mut(&app()).unwrap().removal = Some(late);
@@ -738,7 +737,7 @@ fn row_29_crash_loop_reports_reason_and_retry_time() {
         "crash loop: 5 exits in 17 s, exited with code 1",
     ];
     assert_eq!(lines, expected);
-    // After a stable run, it is no longer in a crash loop.
+    // After a stable run, the replica is no longer in a crash loop.
     bench.wait(10_000);
     bench.step();
     bench.observe(&[container(1, 1, EXITED)]);

@@ -1,5 +1,5 @@
-//! Removes volumes from this host: those of apps after `down -v`, and anonymous ones. A replica keeps the latter while
-//! it stays on this host, as with Docker Compose.
+//! Removes volumes from this host: the volumes of apps after `down -v`, and anonymous volumes. A replica keeps its
+//! anonymous volumes while it stays on this host, as with Docker Compose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use muster_model::{AppName, Held, Intent, Moment, ReplicaId};
 pub struct RemovalOrder {
     /// Volumes that stay.
     pub spared: BTreeSet<String>,
-    /// Whether it is too old for volumes to be deleted outright.
+    /// Whether the order is too old for volumes to be deleted outright.
     pub is_late: bool,
 }
 
@@ -33,7 +33,7 @@ impl HostMachine {
         std::mem::take(&mut self.volume_removals.failed)
     }
 
-    /// Removes the volumes of apps that were removed with them, once their containers are gone.
+    /// Removes the volumes of apps that were removed with `down -v`, once their containers are gone.
     pub(super) fn remove_app_volumes(
         &mut self,
         known: &BTreeMap<AppName, KnownApp>,

@@ -18,12 +18,12 @@ const POLICY_INTERVAL: Duration = HOUR.saturating_mul(6);
 const REPORT_INTERVAL: Duration = HOUR.saturating_mul(24);
 /// Maximum pause after a failed check.
 const RETRY_DELAY: Duration = HOUR;
-/// Minimum time between checks, whoever asks.
+/// Minimum time between checks, whatever triggers them.
 const INTERVAL_MIN: Duration = Duration::from_secs(3);
-/// The same for Docker Hub, which limits requests by address.
+/// Minimum time between checks for Docker Hub, which limits requests by address.
 const HUB_INTERVAL_MIN: Duration = Duration::from_secs(5 * 60);
 /// Number of newer patch, minor and major versions that are kept for each tag. With a delay, a policy needs the older
-/// ones.
+/// versions.
 const VERSIONS_MAX: usize = 30;
 /// Number of versions that are kept for a repository, so that its check fits in a stored object.
 const REPOSITORY_VERSIONS_MAX: usize = 300;
@@ -40,13 +40,13 @@ pub enum Trigger<'a> {
 /// A repository to ask about.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Query {
-    /// Its images that run, each with what to look for if its digest comes from a host.
+    /// The repository's running images, each with what to look for if its digest comes from a host.
     pub images: Vec<(ImageName, Option<Build>)>,
-    /// The digests among them that the registry has given, even if it has deleted them since.
+    /// The digests of `images` that the registry has served, even if it has deleted them since.
     pub pulled: BTreeSet<String>,
     /// Which part of the tag list to read.
     pub reading: Reading,
-    /// Its last check, or an empty one.
+    /// The repository's last check, or an empty check.
     pub last: Check,
 }
 
@@ -55,19 +55,19 @@ pub struct Query {
 pub struct Answer {
     /// The digest of each tag; `None` if it no longer exists.
     pub digests: BTreeMap<String, Option<String>>,
-    /// Whether it has each digest that runs.
+    /// Whether the registry has each digest that runs.
     pub has: BTreeMap<String, bool>,
     /// The origin of each build.
     pub origins: BTreeMap<String, Origin>,
-    /// The tags that may be versions of the running ones, if they were listed.
+    /// The tags that may be versions of the running tags, if they were listed.
     pub tags: Option<Vec<String>>,
-    /// How far they were listed.
+    /// How far the tags were listed.
     pub extent: Extent,
-    /// The digest of `latest`, and the highest of those tags that has it too.
+    /// The digest of `latest`, and the highest of those tags that has the same digest.
     pub latest: Option<(String, Option<String>)>,
     /// The error.
     pub problem: Option<String>,
-    /// The pause that it asks for.
+    /// The pause that the registry asks for.
     pub retry_after: Option<Duration>,
 }
 

@@ -57,7 +57,8 @@ impl Database {
         }
     }
 
-    /// Returns the major version, unless the tag leaves it open. Except in PostgreSQL since 10, it has two numbers.
+    /// Returns the major version, unless the tag leaves it open. Except in PostgreSQL since 10, the major version has
+    /// two numbers.
     fn major(self, tag: &str) -> Option<String> {
         let numbers = |text| Some(Version::parse(text)?.numbers);
         let numbers = match self {

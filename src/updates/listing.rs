@@ -14,13 +14,13 @@ const LONG_INTERVAL: Duration = DAY;
 const RESTART_INTERVAL: Duration = DAY.saturating_mul(7);
 /// Time after which a `latest` that is behind the running version counts as abandoned.
 const LATEST_AGE_MAX: Duration = DAY.saturating_mul(30);
-/// Number of versions whose digests are compared with that of `latest`.
+/// Number of versions whose digests are compared with the digest of `latest`.
 const RELEASES_MAX: usize = 40;
 
 /// Which part of a tag list to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Reading {
-    /// All of it.
+    /// The whole list.
     #[default]
     Whole,
     /// The tags that were added since the last time.

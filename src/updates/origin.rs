@@ -1,7 +1,8 @@
 //! Finds what the cluster knows about the origin of an image.
 //!
 //! Docker loses the registry's digest when an image is copied, restored or loaded, and the containerd image store makes
-//! up another one. The [`ImageVersion`] survives all of that, and can also be computed from what a registry has.
+//! up a different digest. The [`ImageVersion`] survives all these steps, and can also be computed from what a registry
+//! has.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +16,9 @@ use muster_model::{
 pub struct Build {
     /// The image.
     pub version: ImageVersion,
-    /// Its platform.
+    /// The build's platform.
     pub platform: String,
-    /// Its key in [`Check::origins`](crate::store::Check::origins).
+    /// The build's key in [`Check::origins`](crate::store::Check::origins).
     pub key: String,
     /// The digests that any host or revision has for it in this repository.
     pub digests: BTreeSet<String>,

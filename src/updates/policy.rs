@@ -22,23 +22,23 @@ pub(crate) const REJECTION_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Number of rejected images of a service after which its older candidates are not examined. Each costs a pull.
 const REJECTIONS_MAX: usize = 8;
 
-/// An image that is newer than that of a service.
+/// An image that is newer than a service's current image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     /// The image. The digest of another tag is only looked up for an update.
     pub image: ImageName,
     /// `None` for a new digest of the same tag.
     pub step: Option<Step>,
-    /// Since when it is known.
+    /// Since when the image is known.
     pub since: WallSeconds,
 }
 
 /// What a policy does about a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// There is no newer image within its level.
+    /// There is no newer image within the service's level.
     Nothing,
-    /// There is one, but it is not installed now, for this reason.
+    /// There is a newer image, but it is not installed now, for this reason.
     Skip(String),
     /// Installs this image.
     Update(ImageName),
@@ -70,7 +70,7 @@ pub fn platforms(state: &State, service: &Service) -> Vec<String> {
     hosts.map(|(_, facts)| facts.platform.clone()).collect()
 }
 
-/// Returns true if a digest is that of a service, or of an index in which only other platforms have changed.
+/// Returns true if a digest belongs to a service's image, or to an index in which only other platforms have changed.
 fn is_same_image(state: &State, service: &Service, other: &ImageName) -> bool {
     let both = [&service.image, other].map(|image| normal_reference(&image.exact()));
     let is_same_on = |platform: &String| {
@@ -122,7 +122,7 @@ pub fn decide(
     first_objection.map_or(Decision::Nothing, Decision::Skip)
 }
 
-/// A candidate within the level of a service, and why it is passed over for an older one.
+/// A candidate within the level of a service, and why it is passed over for an older candidate.
 type Rated = (Candidate, Option<String>);
 
 /// Returns the candidates within the level of a service, newest first.
@@ -144,7 +144,8 @@ fn options(state: &State, service: &Service, journal: &Journal, now: WallSeconds
     candidates(state, service, &check).into_iter().filter(is_covered).map(rate).collect()
 }
 
-/// Returns the image with which a peer follows to the version of `tag`, or why it cannot. `None` if it need not.
+/// Returns the image with which a peer follows to the version of `tag`, or why it cannot. `None` if the peer need not
+/// follow.
 fn counterpart<'o>(
     peer: &Service,
     options: &'o [Rated],

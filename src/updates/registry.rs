@@ -41,13 +41,13 @@ pub enum RegistryError {
         /// The error of the connection.
         cause: String,
     },
-    /// It wants a login, or another one.
+    /// The registry requires a login, or a different login.
     #[error("registry `{0}` denied access; run `muster image registry login {0}`")]
     Denied(String),
-    /// It has had too many requests.
+    /// The registry has received too many requests.
     #[error("registry `{0}` asked for a pause of {pause}", pause = muster_views::format_age(.1.as_secs()))]
     Throttled(String, Duration),
-    /// It said something else.
+    /// The registry gave an unexpected response.
     #[error("registry `{0}` {1}")]
     Unexpected(String, String),
 }
@@ -131,7 +131,7 @@ impl Client {
         tags::fill(&mut session, query, &versions_of(&images), appends, answer).await
     }
 
-    /// Examines the image with this tag and digest, which is about to replace that of a service on a platform.
+    /// Examines the image with this tag and digest, which is about to replace a service's image on a platform.
     ///
     /// # Errors
     ///

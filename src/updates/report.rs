@@ -21,7 +21,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 const CHECK_AGE_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 const LOCAL: &str = "built or loaded locally";
 const NOT_IN_REGISTRY: &str = "the registry does not have this image";
-/// Follows one of those if the registry has another image under the tag.
+/// Follows `LOCAL` or `NOT_IN_REGISTRY` if the registry has another image under the tag.
 const PULL_HINT: &str =
     "; `muster pull` and `muster up` switch to the registry's image with this tag";
 
@@ -128,8 +128,8 @@ pub fn weekly(all: &OutdatedImages) -> Vec<Finding> {
 
 /// Returns the automatic updates that were rolled back or refused.
 ///
-/// A failure is reported until the app is changed again, also after a rollback has replaced its revision. It has the
-/// subject of the alert about its rollout, so that both count as one.
+/// A failure is reported until the app is changed again, also after a rollback has replaced its revision. The finding
+/// has the same subject as the alert about the rollout, so that both count as one problem.
 pub fn failures(state: &State) -> Vec<Finding> {
     let mut found = Vec::new();
     for plan in state.plans().filter(|plan| plan.intent == Intent::Run) {

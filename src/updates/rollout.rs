@@ -1,4 +1,4 @@
-//! Decides whether an app can be updated now, and builds the revision. All due services of an app go into one.
+//! Decides whether an app can be updated now, and builds the revision. All due services of an app go into one revision.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use muster_model::{
 
 /// Pause after an update could not be started.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
-/// Maximum time that the update of one app delays that of the next.
+/// Maximum time that the update of one app delays the update of the next app.
 const TURN_MAX: Duration = Duration::from_secs(10 * 60);
 /// Maximum length of a stored reason in characters.
 const REASON_MAX: usize = 300;
@@ -34,7 +34,7 @@ const REJECTED_MAX: usize = 48;
 pub struct AppDecisions {
     /// The app.
     pub app: AppName,
-    /// Its journal as it should be stored.
+    /// The app's journal as it should be stored.
     pub journal: Journal,
     /// Each service with the decision about it.
     pub services: Vec<(Service, Decision)>,
@@ -43,7 +43,7 @@ pub struct AppDecisions {
 /// A revision with newer images.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Update {
-    /// The revision that it replaces. If the app has changed since, it must not be submitted.
+    /// The revision that the update replaces. If the app has changed since, the update must not be submitted.
     pub from: RevisionId,
     /// The new revision.
     pub revision: Revision,
@@ -82,7 +82,7 @@ impl AppDecisions {
             winner.deployments.get(&service.name).is_some_and(|it| !it.is_one_shot())
                 && plan.is_some_and(|plan| !plan.of_service(&service.name).is_empty())
         };
-        // Other services and jobs with the same image, such as migrations, go along with one that stays up.
+        // Other services and jobs with the same image, such as migrations, go along with a service that stays up.
         let watched = self.services.iter().filter(|(service, _)| is_watched(service));
         let watched: Vec<_> =
             watched.map(|(service, decision)| (service.file.clone(), decision.clone())).collect();

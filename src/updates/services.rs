@@ -18,11 +18,11 @@ use muster_model::{
 /// An image in a registry. It is displayed without its digest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageName {
-    /// Its name in the form in which Docker lists it.
+    /// The image's name in the form in which Docker lists it.
     pub repository: String,
-    /// Its tag.
+    /// The image's tag.
     pub tag: String,
-    /// Its digest, if it is known.
+    /// The image's digest, if it is known.
     pub digest: Option<String>,
 }
 
@@ -38,12 +38,12 @@ impl ImageName {
         Self { repository: repository.to_owned(), tag: tag.to_owned(), digest }
     }
 
-    /// Returns its reference with tag and digest.
+    /// Returns the image's reference with tag and digest.
     pub fn exact(&self) -> String {
         self.digest.as_ref().map_or_else(|| self.to_string(), |digest| format!("{self}@{digest}"))
     }
 
-    /// Returns its key in [`Check::compared`](crate::store::Check::compared).
+    /// Returns the image's key in [`Check::compared`](crate::store::Check::compared).
     pub(crate) fn key(&self) -> Option<String> {
         Some(format!("{}@{}", self.tag, self.digest.as_ref()?))
     }
@@ -58,31 +58,31 @@ impl fmt::Display for ImageName {
 /// A service or job of a running app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    /// Its app.
+    /// The service's app.
     pub app: AppName,
-    /// Its name.
+    /// The service's name.
     pub name: ServiceName,
     /// The image that runs. Without a digest, it is not known to come from a registry.
     pub image: ImageName,
     /// Whether that digest was given by the registry, not by a host.
     pub is_from_registry: bool,
-    /// What to look for in the registry otherwise.
+    /// What to look for in the registry if the digest came from a host.
     pub build: Option<Build>,
     /// When the image was built, in seconds since 1970.
     pub created: Option<u64>,
-    /// The reference in its Compose file.
+    /// The reference in the service's Compose file.
     pub file: String,
-    /// How far it is updated.
+    /// How far the service is updated.
     pub level: UpdateLevel,
-    /// Whether its Compose file sets the level.
+    /// Whether the service's Compose file sets the level.
     pub has_own_level: bool,
-    /// The label of another tool that turns its updates off.
+    /// The label of another tool that turns the service's updates off.
     pub opt_out: Option<&'static str>,
-    /// Its rules, including inherited ones.
+    /// The service's rules, including inherited rules.
     pub rules: UpdateRules,
-    /// The time between checks that its `pull_policy` asks for.
+    /// The time between checks that the service's `pull_policy` asks for.
     pub interval: Option<Duration>,
-    /// Whether its app follows a Git branch.
+    /// Whether the service's app follows a Git branch.
     pub follows_git: bool,
 }
 

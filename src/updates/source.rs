@@ -58,7 +58,7 @@ pub fn resolve(state: &State, revision: &mut Revision) {
     }
 }
 
-/// Returns true if a policy has chosen the image of `running` for `file`, and `muster pull` has found no newer one.
+/// Returns true if a policy has chosen the image of `running` for `file`, and `muster pull` has found no newer image.
 fn supersedes(running: &ContainerSpec, file: &str, pulled: Option<&String>) -> bool {
     let image = ImageName::of(running);
     running.image_source().is_some_and(|source| {

@@ -20,7 +20,7 @@ pub struct Check {
     pub repository: String,
     /// Time of the last attempt.
     pub at: WallSeconds,
-    /// Why it failed. The other fields then keep earlier results.
+    /// Why the check failed. The other fields then keep earlier results.
     pub problem: Option<String>,
     /// Until when the registry wants no requests.
     pub retry_at: Option<WallSeconds>,
@@ -30,7 +30,7 @@ pub struct Check {
     pub digests: BTreeMap<String, (String, WallSeconds)>,
     /// Newer versions, and since when each is known.
     pub versions: BTreeMap<String, WallSeconds>,
-    /// What else is kept of its tag list.
+    /// What else is kept of the tag list.
     pub listing: Option<Listing>,
     /// What `latest` refers to. Only known while there are newer versions.
     pub latest: Option<Latest>,
@@ -42,15 +42,15 @@ pub struct Check {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Listing {
-    /// Its time.
+    /// When the list was read.
     pub at: WallSeconds,
     /// When the list was last read from its start.
     pub started: WallSeconds,
-    /// The running tags that it was read for.
+    /// The running tags that the list was read for.
     pub of: BTreeSet<String>,
     /// The tags that [`listing`](crate::listing) needs besides the newer versions.
     pub tags: BTreeSet<String>,
-    /// How far it was read.
+    /// How far the list was read.
     pub extent: Extent,
 }
 
@@ -58,24 +58,24 @@ pub struct Listing {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Extent {
-    /// Whether it is too long to read with every check.
+    /// Whether the list is too long to read with every check.
     pub is_long: bool,
-    /// Whether it was too long to read to its end.
+    /// Whether the list was too long to read to its end.
     pub is_cut: bool,
-    /// Whether only its end was read this time.
+    /// Whether only the list's end was read this time.
     pub is_continued: bool,
-    /// If the registry appends new tags: a tag to continue after, and the last one, which must then come again.
+    /// If the registry appends new tags: a tag to continue after, and the last tag, which must then come again.
     pub cursor: Option<(String, String)>,
 }
 
 /// The image under the tag `latest`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Latest {
-    /// Its digest.
+    /// The image's digest.
     pub digest: String,
     /// The highest version with the same digest.
     pub version: Option<String>,
-    /// Since when it is known.
+    /// Since when the image is known.
     pub since: WallSeconds,
 }
 
@@ -83,9 +83,9 @@ pub struct Latest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// It has this digest there.
+    /// The image has this digest in the registry.
     Registry(String),
-    /// Its tag had this digest, which is another image, or did not exist.
+    /// The image's tag had this digest, which is another image, or did not exist.
     Other(Option<String>),
 }
 
@@ -93,7 +93,7 @@ pub enum Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Journal {
-    /// Images that its services were taken off, newest first.
+    /// Images that the app's services were taken off, newest first.
     pub abandoned: Vec<Abandoned>,
     /// Updates that could not be started.
     pub postponed: BTreeMap<ServiceName, Postponed>,
@@ -106,11 +106,11 @@ pub struct Journal {
 pub struct Rejected {
     /// The service.
     pub service: ServiceName,
-    /// The digest that it ran.
+    /// The digest that the service ran.
     pub from: Option<String>,
     /// The newer image.
     pub target: ImageName,
-    /// What is wrong with it, as a predicate.
+    /// What is wrong with the image, as a predicate.
     pub reason: String,
     /// When that was found.
     pub at: WallSeconds,
@@ -123,20 +123,21 @@ pub struct Abandoned {
     pub service: ServiceName,
     /// The image.
     pub image: ImageName,
-    /// When it was first submitted.
+    /// When the image was first submitted.
     pub at: WallSeconds,
 }
 
 /// An update that is tried again later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Postponed {
-    /// The image that it would install.
+    /// The image that the update would install.
     pub target: ImageName,
-    /// Why it could not be started.
+    /// Why the update could not be started.
     pub reason: String,
     /// Time of the next attempt.
     pub until: WallSeconds,
-    /// Whether the cluster has refused it, which needs a person. Problems of registries pass by themselves.
+    /// Whether the cluster has refused the update, so that a person has to act. Problems of registries pass by
+    /// themselves.
     pub is_refused: bool,
 }
 

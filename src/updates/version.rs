@@ -5,7 +5,7 @@ use std::cmp::{Ordering, Reverse};
 
 /// A first number this many times higher is a date or a build number, not a later version.
 const MAJOR_RATIO_MAX: u64 = 100;
-/// First numbers from this one on are years.
+/// A version's first number counts as a year from this value on.
 const YEAR_MIN: u64 = 2000;
 /// Words that mark a tag as no release.
 const PRE_RELEASE_WORDS: [&str; 17] = [
@@ -32,20 +32,20 @@ const PRE_RELEASE_WORDS: [&str; 17] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version<'t> {
     prefix: &'t str,
-    /// Its numbers, most significant first. There is at least one.
+    /// The version's numbers, most significant first. There is at least one.
     pub numbers: Vec<u64>,
-    /// Its suffix, with `#` in place of what changes with every build.
+    /// The version's suffix, with `#` in place of what changes with every build.
     variant: String,
-    /// The numbers of those parts, which order the builds of one version.
+    /// The numbers of the changing parts, which order the builds of one version.
     build: Vec<u64>,
-    /// Whether it is a date such as `2025-10-15`, which says nothing about compatibility.
+    /// Whether the version is a date such as `2025-10-15`, which says nothing about compatibility.
     is_date: bool,
 }
 
-/// How much a version differs from an older one.
+/// How much a version differs from an older version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
-    /// In the third number or a later one, or in the build number.
+    /// In the third number or a later number, or in the build number.
     Patch,
     /// In the second number.
     Minor,
@@ -99,12 +99,12 @@ impl<'t> Version<'t> {
         self.prefix.trim_end_matches('v') == other.prefix.trim_end_matches('v') && !is_jump
     }
 
-    /// Returns true if it is higher than `other` in the numbers that both have.
+    /// Returns true if the version is higher than `other` in the numbers that both have.
     pub fn exceeds(&self, other: &Self) -> bool {
         self.numbers.iter().zip(&other.numbers).find(|(a, b)| a != b).is_some_and(|(a, b)| a > b)
     }
 
-    /// Returns true if it has no suffix.
+    /// Returns true if the version has no suffix.
     pub fn is_plain(&self) -> bool {
         self.variant.is_empty()
     }

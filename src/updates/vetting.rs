@@ -1,4 +1,4 @@
-//! Decides from its configuration whether a newer image may replace the running one. Tags do not show that.
+//! Decides from a newer image's configuration whether it may replace the running image. Tags do not show that.
 
 use crate::databases::is_postgres;
 use crate::services::Service;
@@ -26,9 +26,9 @@ const SYSTEMS: [(&str, &str); 10] = [
 /// Why a newer image is not installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
-    /// It cannot be examined or pulled now.
+    /// The image cannot be examined or pulled now.
     Unavailable(String),
-    /// It must not replace the running image. The text is a predicate, such as `is a pre-release`.
+    /// The image must not replace the running image. The text is a predicate, such as `is a pre-release`.
     Unfit(String),
 }
 
@@ -43,7 +43,7 @@ pub fn needs_running(service: &Service) -> bool {
     service.created.is_none() || may_change_system(service)
 }
 
-/// Returns why the image `new` with this tag is unfit. `old` is the running one, if the registry still has it.
+/// Returns why the image `new` with this tag is unfit. `old` is the running image, if the registry still has it.
 pub fn objection(
     service: &Service,
     tag: &str,

@@ -206,7 +206,7 @@ pub(super) fn all_started(
 fn has_started(status: &ReplicaStatus) -> bool {
     match status.phase {
         Phase::Running | Phase::Backoff | Phase::Completed => true,
-        // Without an exit code, it could not be started.
+        // Without an exit code, the container could not be started.
         Phase::Failed => status.exit_code.is_some(),
         Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => {
             status.restarts > 0 && status.held.is_none()
@@ -231,7 +231,7 @@ fn all_replicas_match(
         let may_be_old = stage == Some(Stage::Canary);
         let target = targets.get(&a.replica.service);
         let is_current = target.is_some_and(|target| target.spec_hash == a.spec_hash);
-        // It stays stopped until it is asked to start.
+        // A replica that was stopped by hand stays stopped until it is asked to start.
         let stopped_by_hand = view.status(a).is_some_and(|status| status.past.stopped_by_hand);
         (stopped_by_hand || is_good(a)) && !a.outgoing && (is_current || may_be_old)
     };
@@ -265,8 +265,8 @@ fn matches_hold(view: &ClusterView<'_>, assignment: &Assignment, held: Held) -> 
         || view.liveness(&assignment.host) == Liveness::Dead
 }
 
-/// Returns how much longer a replica has to be observed. A successful health check proves that it works. Without one,
-/// only its process is known to run, and misconfigured programs often exit shortly after the start.
+/// Returns how much longer a replica has to be observed. A successful health check proves that it works. Without a
+/// check, only its process is known to run, and misconfigured programs often exit shortly after the start.
 fn monitor_time_left(
     view: &ClusterView<'_>,
     target: &Target<'_>,
@@ -278,14 +278,14 @@ fn monitor_time_left(
         Some(status) if status.health != Health::Healthy => {
             stable_period(target.policy.monitor(), status.restarts)
         }
-        // Other hosts have to learn that it is ready.
+        // Other hosts have to learn that the replica is ready.
         Some(_) if is_public && view.hosts.len() > 1 => MIN_READY_PERIOD,
         Some(_) | None => Duration::ZERO,
     };
     needed.saturating_sub(view.ready_for(assignment))
 }
 
-/// Returns true if the deployment waits for the replica to exit. It does not for a training, which may take days.
+/// Returns true if the deployment waits for the replica to exit. False for a training run, which may take days.
 fn runs_to_completion(target: &Target<'_>) -> bool {
     target.deployment.life == Life::OneShot && target.deployment.gang.is_none()
 }
@@ -376,7 +376,7 @@ pub(super) fn has_failed(
     })
 }
 
-/// Returns a warning for each site whose port is closed in a replica that listens on others.
+/// Returns a warning for each site whose port is closed in a replica that listens on other ports.
 pub(super) fn closed_sites(
     view: &ClusterView<'_>,
     revision: &SealedRevision,

@@ -94,7 +94,7 @@ pub fn find<'s>(
         by_id || sequence == Some(revision.sequence)
     };
     let found: Vec<_> = newest_first(state, app).into_iter().filter(is_match).collect();
-    // Of concurrent revisions with the same sequence, return the current one unless an id is given.
+    // Of concurrent revisions with the same sequence, return the current revision unless an id is given.
     let winner = state.winner(app).filter(|winner| sequence == Some(winner.sequence));
     match (found.as_slice(), winner) {
         ([one], _) => Ok(one),

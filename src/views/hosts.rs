@@ -196,7 +196,7 @@ fn pinned_replicas(
     outcomes.iter().filter_map(one).collect()
 }
 
-/// Returns a host with its replicas and those that are leaving it.
+/// Returns a host with its replicas and the replicas that are leaving it.
 ///
 /// # Errors
 ///

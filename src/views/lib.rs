@@ -179,7 +179,7 @@ fn annotate_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
                 }
                 None => continue,
             };
-            // The reason why it is not running is more important.
+            // The reason why the replica is not running is more important.
             replica.reason.get_or_insert(message);
         }
     }
@@ -286,7 +286,7 @@ fn replicas(
     for assignment in assignments {
         seen.insert((assignment.replica.clone(), assignment.generation.0));
         if is_over(assignment) {
-            // Its container is kept for its logs, and `muster job ls` shows it.
+            // A finished run's container is kept for its logs, and `muster job ls` shows it.
             continue;
         }
         let target = targets.get(&assignment.replica.service);
@@ -334,7 +334,8 @@ fn assigned_view(
     let deployment = revision.deployment(&assignment.replica.service);
     let host = view.hosts.get(&assignment.host);
     if let Some((port, protocol)) = deployment.zip(host).and_then(|(one, on)| lost_port(one, on)) {
-        // It is running but unreachable on this port. The reason why it is not running would be more important.
+        // The replica is running but unreachable on this port. The reason why it is not running would be more
+        // important.
         let (protocol, name) = (protocol.as_str(), &shown.host);
         let message = format!("port {port}/{protocol} on `{name}` is in use by another program");
         shown.reason.get_or_insert(message);
@@ -356,7 +357,7 @@ fn assigned_view(
         shown.reason = Some(format!("pulling `{image}` for its successor{problem}"));
         shown.stuck = pull.failure().is_some();
     } else if let Some(message) = plan.and_then(|plan| failed_move(view, plan, assignment)) {
-        // The reason why it is not running is more important.
+        // The reason why the replica is not running is more important.
         shown.reason.get_or_insert(message);
     } else if shown.phase.is_none() {
         shown.reason = Some("its host has not reported a status yet".to_owned());

@@ -19,7 +19,7 @@ pub fn all(view: &ClusterView<'_>) -> Vec<MissingData> {
     all.collect()
 }
 
-/// Returns the same for `doctor`.
+/// Returns the missing data as findings for `doctor`.
 pub fn findings(view: &ClusterView<'_>) -> Vec<Finding> {
     let finding = |MissingData { host, name, reason }: MissingData| {
         Finding::problem("data", format!("`{name}` {reason}"), remedy(&name)).on(&host)

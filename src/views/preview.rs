@@ -43,8 +43,8 @@ fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> 
     let running = view.state.winner(&revision.app).filter(|old| old.intent == Intent::Run);
     let mut changes = objects(view, running.map(|old| &**old), revision);
     if let Some(mut after) = plan(view, &revision.app, revision) {
-        // The first plan keeps replicas on which others depend until those are gone. Runs stay until their job is
-        // removed, and the schedule starts new ones independently of submits.
+        // The first plan keeps replicas until their dependents are gone. Runs stay until their job is removed, and the
+        // schedule starts new runs independently of submits.
         let runs = std::mem::take(&mut after.runs);
         let is_run = |run: &ReplicaId| {
             let all = runs.get(&run.service);

@@ -23,17 +23,17 @@ use muster_model::{
 /// What a host has under the name of a volume or path.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Measurement {
-    /// Whether it exists.
+    /// Whether the data exists.
     pub exists: bool,
     /// Size in bytes, if it was requested.
     pub size: Option<u64>,
     /// Whether measuring timed out.
     pub partial: bool,
-    /// Why the host cannot send it, or receive it if it is elsewhere, such as `already exists`.
+    /// Why the host cannot send the data, or receive it if it is elsewhere, such as `already exists`.
     pub obstacle: Option<String>,
     /// Mount point of the file system for a copy.
     pub mount: String,
-    /// Free bytes there.
+    /// Free bytes on that file system.
     pub free: u64,
 }
 
@@ -44,7 +44,7 @@ pub type Measurements = BTreeMap<String, BTreeMap<String, Measurement>>;
 ///
 /// # Errors
 ///
-/// If it is invalid, or a host could not apply them.
+/// If the request is invalid, or a host could not apply the settings.
 pub fn updated(view: &ClusterView<'_>, asked: &ProtectSync) -> Result<Protection, ApiError> {
     let Protect { copies, every, auto, ref choices, dry_run, sizes: _ } = asked.change;
     let (sync, assumed_witness) = (asked.sync, asked.witness.filter(|_| dry_run));

@@ -26,7 +26,7 @@ pub(super) fn failed_move(
     Some(format!("was not moved: on `{host}`, it {}", backoff.reason))
 }
 
-/// Returns the image of a replica: that of its own revision, or else of the current one.
+/// Returns the image of a replica: from its own revision, or else from the current revision.
 pub(super) fn image(
     view: &ClusterView<'_>,
     revision: &SealedRevision,

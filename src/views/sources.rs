@@ -5,7 +5,7 @@ use muster_api::{Advice, ApiError, CURRENT_SOURCE, ErrorKind, SourceView, ValueG
 use muster_logic::state::State;
 use muster_model::{AppName, Intent};
 
-/// Returns the files of a revision. For a removed app, the current ones are those that it last ran with.
+/// Returns the files of a revision. For a removed app, the current files are those that it last ran with.
 ///
 /// # Errors
 ///

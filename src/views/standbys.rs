@@ -125,7 +125,7 @@ pub(super) fn annotate_standbys(
                 let all = takeovers.iter().map(|(volume, takeover)| (*volume, *takeover));
                 let loss = Outcomes::of(view, &revision.app, all).describe_one(&database, age);
                 let from = view.host_name(&takeover.from);
-                // The reason why it is not running is more important.
+                // The reason why the replica is not running is more important.
                 replica.reason.get_or_insert_with(|| {
                     // Commands that follow a replica print each change of this text.
                     let when = match wall.0.saturating_sub(takeover.at.0) {
@@ -139,7 +139,7 @@ pub(super) fn annotate_standbys(
     }
 }
 
-/// Returns the takeover that affected a service. Its set may also have data that has only joined it since.
+/// Returns the takeover that affected a service. The service's set may also have data that joined the set later.
 fn takeover_of<'p>(
     revision: &SealedRevision,
     group: &Group,
@@ -152,7 +152,7 @@ fn takeover_of<'p>(
         mounted.iter().any(|data| is_within(data.path.as_ref().unwrap_or(&data.name), volume))
     };
     let own = Vec::from_iter(group.volumes.keys().filter(is_mounted));
-    // Its file does not name anonymous volumes.
+    // The Compose file does not name anonymous volumes.
     if own.is_empty() {
         Some(first)
     } else {

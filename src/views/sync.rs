@@ -25,9 +25,9 @@ const POSTGRES_HOME: &str = "/var/lib/postgresql";
 #[derive(Debug, Default)]
 struct Services {
     databases: Vec<DatabaseSync>,
-    /// Those that their host is about to look into.
+    /// Services that their host is about to examine.
     unchecked: Vec<String>,
-    /// Number of those that are not PostgreSQL.
+    /// Number of services that are not PostgreSQL.
     n_others: usize,
 }
 
@@ -89,7 +89,7 @@ fn services(view: &ClusterView<'_>, (revision, plan): (&SealedRevision, &Plan)) 
             let (state, standby, reason) = match state {
                 SyncState::InSync(standby) => (DatabaseState::InSync, Some(standby), None),
                 SyncState::CatchingUp(standby) => (DatabaseState::CatchingUp, Some(standby), None),
-                // Its last reason is out of date.
+                // The database's last reason is out of date.
                 SyncState::Behind(_) if view.liveness(host) == Liveness::Dead => {
                     (DatabaseState::Behind, None, Some("the database's host is down".to_owned()))
                 }
@@ -133,7 +133,8 @@ fn will_be_checked(
             .any(|phase| !matches!(phase, Some(Phase::Completed | Phase::Failed | Phase::Backoff)))
 }
 
-/// Returns true if a service writes to the folder of PostgreSQL's official image. Only its host knows what it runs.
+/// Returns true if a service writes to the folder of PostgreSQL's official image. Only its host knows what the service
+/// runs.
 fn mounts_postgres(deployment: &Deployment) -> bool {
     deployment.mounts().any(|mount| !mount.read_only && is_within(&mount.target, POSTGRES_HOME))
 }

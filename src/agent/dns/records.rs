@@ -16,8 +16,8 @@ pub const PORT: u16 = 53;
 /// View for queries of this host itself, which test the resolver. No app has this name.
 const HOST_VIEW: &str = "/";
 
-/// Returns the zone that the resolver at `own` serves, and the records that it omits. It answers reverse lookups in
-/// `ranges`.
+/// Returns the zone that the resolver at `own` serves, and the records that the zone omits. The resolver answers
+/// reverse lookups in `ranges`.
 pub fn build(table: &NameTable, ranges: &[Network], own: Ipv4Addr) -> (Zone, Vec<Problem>) {
     let mut builder = ZoneBuilder::new(TTL);
     for suffix in &table.suffixes {

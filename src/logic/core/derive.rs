@@ -35,7 +35,7 @@ const UNWRITTEN_MAX: u64 = 1000;
 /// Interval between checks for apps whose history can be deleted.
 const HISTORY_GC_INTERVAL: Duration = Duration::from_secs(60);
 impl Core {
-    /// Returns the coordinator of an app: the first live host in rendezvous order, preferring those that can write to
+    /// Returns the coordinator of an app: the first live host in rendezvous order, preferring hosts that can write to
     /// their disk.
     pub fn coordinator(&self, app: &AppName) -> &HostId {
         coordinator(app, self.planners().into_iter()).unwrap_or(&self.me)
@@ -270,7 +270,7 @@ impl Core {
         let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
-        // After that, because these also apply to replicas that are not fenced.
+        // Comes after `fenced` is set, because these holds also apply to replicas that are not fenced.
         let given_up = self.missing.apply(now.moment, &view, machine.seen(), &mut desired);
         hold_for_snapshots(&mut desired, &view);
         let snapshots = reports(&view, machine);
@@ -369,7 +369,7 @@ impl Core {
         self.facts.state_problems.iter().cloned().chain(ignored).collect()
     }
 
-    /// Updates the hosts that may and may not connect to this one.
+    /// Updates the hosts that may and may not connect to this host.
     fn update_peers(&mut self, out: &mut Vec<Effect>) {
         if !self.membership.members().keys().eq(&self.members) {
             self.members = self.membership.members().keys().cloned().collect();
@@ -383,7 +383,7 @@ impl Core {
 }
 
 /// Replaces the plan of a coordinator whose disk refuses writes, also if nothing else changes: that host may follow
-/// later plans of its own, which nobody else has seen, until it receives one with a higher number.
+/// later plans of its own, which nobody else has seen, until it receives a plan with a higher number.
 fn take_over(view: &ClusterView<'_>, app: &AppName, next: Option<Plan>) -> Option<Plan> {
     let Some(before) = view.plans.get(app) else { return next };
     let steps_aside = view

@@ -1,10 +1,10 @@
 //! Decides when services of this host may write to volumes that have standby copies, or to data on a file server of
-//! which they are the only writer. Another host may have taken over while this one was off or cut off, so there would
+//! which they are the only writer. Another host may have taken over while this host was off or cut off, so there would
 //! be two writers.
 //!
 //! After a start of the agent, such services wait until more than half of the members have answered. If another host
-//! can take over by itself, they also stop without contact to as many, before this happens. With two hosts, a lease
-//! on the [witness](crate::volumes::witness) counts as contact.
+//! can take over by itself, they also stop when they lose contact to that majority, before the takeover can happen.
+//! With two hosts, a lease on the [witness](crate::volumes::witness) counts as contact.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,13 +22,14 @@ use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, Replica
 
 /// When services stop without contact. Even with a restart of the agent in between, they are gone before a takeover.
 struct Timeouts {
-    /// How long they may write.
+    /// How long the services may write.
     isolation: Duration,
-    /// The same after the start of an agent, which may have been off for a while.
+    /// Like `isolation`, after the start of an agent, which may have been off for a while.
     startup: Duration,
-    /// Seconds for them to stop.
+    /// Seconds for the services to stop.
     stop_secs: u32,
-    /// Time after which they are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
+    /// Time after which the services are killed if they are still stopping. Hooks or an earlier stop may allow them
+    /// much longer.
     kill: Duration,
     /// A member that has not answered for this long may be out of reach.
     contact: Duration,
@@ -52,7 +53,7 @@ const FAST: Timeouts = Timeouts {
 };
 /// How long there must be contact before services write again, so that a takeover would be known.
 const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
-/// How long former members still count, as others may not know of the change.
+/// How long former members still count, as other hosts may not know of the change.
 const FORMER_MEMBER_TTL: Duration = Duration::from_secs(30);
 /// Interval between checks while services are stopped.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ pub(super) struct Fence {
     pub(super) started: Moment,
     /// Whether services may write.
     is_open: bool,
-    /// Whether it was ever open.
+    /// Whether the fence was ever open.
     was_open: bool,
     /// Since when a majority has answered.
     quorum_since: Option<Moment>,
@@ -74,7 +75,7 @@ pub(super) struct Fence {
     former: Vec<(Moment, BTreeSet<HostId>)>,
     /// The host that may take over through a witness.
     peer: Option<HostId>,
-    /// When this host last renewed its lease there.
+    /// When this host last renewed its lease on the witness.
     renewed: Option<Moment>,
     /// Volumes that no longer fail over by themselves, and since when other hosts could learn this.
     retiring: (BTreeSet<String>, Moment),
@@ -91,9 +92,9 @@ pub(super) struct Fence {
 struct Guard {
     /// Whether another host may take over by itself.
     is_auto: bool,
-    /// Whether it continues on another host.
+    /// Whether the volume continues on another host.
     is_elsewhere: bool,
-    /// Whether it is on a file server, and has no copies.
+    /// Whether the volume is on a file server, and has no copies.
     is_shared: bool,
 }
 
@@ -108,7 +109,7 @@ impl Fence {
         self.is_open || self.next_check.is_none()
     }
 
-    /// Returns the time of the next check, if this host has such services.
+    /// Returns the time of the next check, if this host has services that depend on contact.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         self.next_check
     }
@@ -131,7 +132,7 @@ impl Fence {
             absent.map(|peer| leases.unannounced(view.state, peer)).unwrap_or_default();
         let guards: Vec<Option<Guard>> =
             desired.iter().map(|item| guard(view, seen, item, &volumes)).collect();
-        // A host with copies tracks its contact in advance, so that a takeover need not wait for it.
+        // A host with copies tracks its contact in advance, so that a takeover need not wait for that contact.
         let has_copies = view.state.standbys_of(view.me).is_some_and(|own| !own.copies.is_empty());
         let terminating = terminating_writers(view, seen, desired);
         let has_writers = guards.iter().any(Option::is_some) || !terminating.is_empty();
@@ -158,7 +159,7 @@ impl Fence {
             let is_auto = guard.is_auto && may_lose;
             let may_go_on = runs(item) && !self.has_lost_quorum(now, membership);
             let reason = if guard.is_elsewhere {
-                // The next plan removes it from this host.
+                // The next plan removes the replica from this host.
                 item.undecided = false;
                 "another host has taken over its volume"
             } else if !runs(item)
@@ -173,7 +174,7 @@ impl Fence {
             item.keep_stopped(Some(self.timeouts().stop_secs));
             item.kept_out = Some(reason);
             if runs(item) {
-                // It also has to stop if two plans disagree about it.
+                // A running replica also has to stop if two plans disagree about it.
                 item.undecided = false;
                 if is_auto && is_overdue {
                     item.hold = Some(Hold { state: Held::Killed, timeout: None });
@@ -223,7 +224,7 @@ impl Fence {
         });
     }
 
-    /// Returns the current set of members, and earlier ones that other hosts may still use.
+    /// Returns the current set of members, and earlier sets that other hosts may still use.
     fn member_sets(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
         self.former_members().chain([&self.members])
     }
@@ -238,7 +239,7 @@ impl Fence {
         if is_small || self.peer.is_some() { &FAST } else { &SLOW }
     }
 
-    /// Returns the volumes that other hosts may take over by themselves. One whose rules have changed is included
+    /// Returns the volumes that other hosts may take over by themselves. A volume whose rules have changed is included
     /// until those hosts have had the time to learn this.
     fn fenced_volumes(
         &mut self,
@@ -285,8 +286,8 @@ impl Fence {
         self.is_overdue(now, membership, Duration::ZERO)
     }
 
-    /// Returns true if they should have stopped this long ago. An agent that has had no contact allows no such time,
-    /// since its predecessor may have used it up.
+    /// Returns true if the services should have stopped this long ago. An agent that has had no contact ignores `by`,
+    /// since its predecessor may have used up that time.
     fn is_overdue(&self, now: Moment, membership: &Membership, by: Duration) -> bool {
         let Timeouts { isolation, startup, .. } = *self.timeouts();
         let last = self.last_contact(now, membership, self.renewed);
@@ -344,7 +345,7 @@ fn guard(
     }
     let app = &item.assignment.replica.app;
     let written = written_groups(view, item.assignment, &item.deployment);
-    // Also fence replicas whose app has no standby rules for this data, or has just dropped them.
+    // Also fence replicas whose app has no standby rules for this data, or has just dropped its rules.
     let is_unlisted = |name: &String| {
         let own = view.state.revision(app, &item.assignment.revision).into_iter();
         fenced.contains(name) && !own.flat_map(groups).any(|group| group.volumes.contains_key(name))

@@ -13,11 +13,11 @@ use muster_model::{ContainerState, is_within};
 /// Which containers have to stay away from a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Freeze {
-    /// Those that write to it.
+    /// The containers that write to the volume.
     Writers,
-    /// All of them.
+    /// All containers that mount the volume.
     Everyone,
-    /// Those that do not run yet. The others are paused.
+    /// The containers that do not run yet. Running containers are paused.
     Starts,
 }
 
@@ -31,8 +31,8 @@ pub(super) fn freeze(
     affected(desired, view, seen, frozen).for_each(|item| item.keep_stopped(None));
 }
 
-/// Returns those replicas. Programs that run to their end are only included until they start, because they would begin
-/// again.
+/// Returns the replicas to freeze. Programs that run to their end are only included until they start, because they
+/// would begin again.
 pub(super) fn affected<'d, 'a>(
     desired: &'d mut [Desired<'a>],
     view: &ClusterView<'_>,
@@ -78,8 +78,8 @@ mod tests {
     use crate::testing::{Cluster, mounting, revision, running, templates, volume};
     use muster_model::{Deployment, Mount, Replicas, RestartPolicy};
 
-    /// Returns the replicas that are stopped while a volume is frozen, such as `db/1`. `name` is that of `data` in the
-    /// revision.
+    /// Returns the replicas that are stopped while a volume is frozen, such as `db/1`. `name` is the name of `data` in
+    /// the revision.
     fn stopped(
         freeze_as: Freeze,
         (name, volume): (&str, &str),

@@ -1,4 +1,4 @@
-//! Keeps containers away from volumes that this host has handed over to another one.
+//! Keeps containers away from volumes that this host has handed over to another host.
 
 use super::{Core, Effect};
 use crate::host::Desired;
@@ -82,8 +82,8 @@ impl Core {
         self.update_standbys(out, |report| report.done.extend(open));
     }
 
-    /// Forgets handovers that no longer apply, and all of them if an older version has run since: it moves volumes
-    /// without updating them.
+    /// Forgets handovers that no longer apply, and all of them if an older version has run since: older versions move
+    /// volumes without updating handovers.
     pub(super) fn prune_handovers(&mut self, out: &mut Vec<Effect>) {
         let follows_older = std::mem::take(&mut self.follows_older_version);
         if self.state.standbys_of(&self.me).is_some_and(|own| !own.handed_over.is_empty()) {

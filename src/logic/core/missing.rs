@@ -1,7 +1,7 @@
 //! Keeps services away from data that this host cannot find, and lets a standby copy take over if it stays missing.
 //!
-//! The host is alive, so no timeout on other hosts can tell that it has stopped writing. It says so itself: it stops all
-//! services of the group, and then reports the volumes as given up. If the data returns first, it withdraws the report,
+//! The host is alive, so no timeout on other hosts can tell that it has stopped writing. So the host stops all services
+//! of the group, and then reports the volumes as given up. If the data returns first, the host withdraws the report,
 //! and waits for a takeover that may be under way.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -47,7 +47,7 @@ impl Core {
         self.is_starting_on(volume) || is_frozen(&self.frozen, volume)
     }
 
-    /// Advances moves, with the result of a task if there is one. New ones only begin once the state is `settled`.
+    /// Advances moves, with the result of a task if there is one. New moves only begin once the state is `settled`.
     pub(super) fn advance_moves(
         &mut self,
         result: Option<((RequestId, Step), Result<(), String>)>,

@@ -76,7 +76,7 @@ impl Core {
         let mut network = update_intent(&view, self.facts.subnet, &previous);
         network.former_resolvers.clone_from(&self.former_resolvers);
         if self.state.is_removed(&self.me) {
-            // It would never learn that a site is gone, or has a new password.
+            // A removed host would never learn that a site is gone, or has a new password.
             network.sites = <_>::default();
         }
         let previous = Previous(self.names.as_deref().zip(Some(unchanged)));

@@ -108,7 +108,7 @@ fn undecided<'a>(view: &ClusterView<'a>, plan: &'a Plan) -> Vec<&'a Assignment> 
     let key_of = |a: &'a Assignment| (&a.replica, a.generation, &a.spec_hash);
     let is_local = |a: &&'a Assignment| a.host == *view.me;
     let mut known: BTreeSet<_> = plan.assignments.iter().filter(is_local).map(key_of).collect();
-    // While our disk rejects writes, other hosts do not know the plans made here, and their plans ignore them.
+    // While our disk rejects writes, other hosts do not know the plans made here, and ignore them in their own plans.
     let keeps_plans_back = view.state.stepped_aside().contains(view.me);
     let theirs = view.rivals(plan).filter(|theirs| theirs.intent == Intent::Run);
     let theirs = theirs.filter(|theirs| !(keeps_plans_back && theirs.coordinator == *view.me));
@@ -136,7 +136,7 @@ pub(super) fn known_apps(
         let mut generations = BTreeMap::new();
         for replica in local.iter().filter(|replica| replica.app == **app) {
             let planned = plan.of_replica(replica).iter().map(|assignment| assignment.generation);
-            // They are removed like those of an older plan.
+            // Replicas that were given up are removed like replicas of an older plan.
             let given_up = plan.given_up.get(&replica.service);
             let given_up = given_up.and_then(|all| all.get(&replica.index)).copied();
             for generation in planned.chain(given_up) {

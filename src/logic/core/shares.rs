@@ -1,5 +1,5 @@
-//! What this host does for data on file servers: it keeps single writers from starting while another host has them,
-//! reports its own, and notes when those of silent hosts have stopped. See [`crate::volumes::shares`].
+//! What this host does for data on file servers: keeps single writers from starting while another host runs them,
+//! reports its own writers, and notes when the writers of silent hosts have stopped. See [`crate::volumes::shares`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +23,11 @@ pub(super) fn writer(
     let replica = &item.assignment.replica;
     let revision = view.state.revision(&replica.app, &item.assignment.revision)?;
     let writer = writer_of(revision, replica)?;
-    // After a hold, it would run again.
+    // After a hold, a completed replica would run again.
     let has_completed = item.deployment.restart != RestartPolicy::Always
         && item.deployment.is_one_shot()
         && states(seen, item).any(|state| state.exit_code() == Some(0));
-    // Standby copies decide where such a service continues.
+    // Standby copies decide where a service with copies continues.
     let has_copies = !written_groups(view, item.assignment, &item.deployment).is_empty();
     (!item.assignment.is_over() && !has_completed && !has_copies).then_some(writer)
 }
@@ -55,7 +55,7 @@ pub(super) fn terminating_writers(
         .collect()
 }
 
-/// Keeps single writers from starting while another host may run them. Returns those that this host fences.
+/// Keeps single writers from starting while another host may run them. Returns the writers that this host fences.
 pub(super) fn hold_writers(
     desired: &mut [Desired<'_>],
     view: &ClusterView<'_>,

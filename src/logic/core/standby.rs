@@ -13,29 +13,29 @@ use muster_model::{
     StandbyCopy,
 };
 
-/// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
+/// How long a request to continue from a copy is valid. The coordinator may have to wait for another coordinator.
 const PROMOTION_TTL: Duration = Duration::from_secs(10);
 
 /// What this host has done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StandbyEvent {
-    /// It has updated a copy with this name.
+    /// The host has updated a copy with this name.
     Copied(String, StandbyCopy),
     /// The updates of a copy keep failing for this reason, or no longer do.
     Stalled(String, Option<String>),
-    /// It has removed a copy.
+    /// The host has removed a copy.
     Removed(String),
-    /// Volumes continue from its copy, or were put aside, by the takeover with this number.
+    /// Volumes continue from this host's copy, or were put aside, by the takeover with this number.
     TookOver(BTreeSet<String>, u64),
-    /// It is about to send the last changes of a volume to a host with a released version.
+    /// The host is about to send the last changes of a volume to a host with a released version.
     HandedOver(String, HostId),
-    /// It has received a whole volume through a legacy move.
+    /// The host has received a whole volume through a legacy move.
     Arrived(String),
-    /// It has finished a [task](Core::move_tasks) of a move, or failed for this reason.
+    /// The host has finished a [task](Core::move_tasks) of a move, or failed for this reason.
     MoveStep((RequestId, Step), Result<(), String>),
-    /// It has begun or ended its part in a snapshot of an app.
+    /// The host has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
-    /// It has done or seen something for synchronous replication.
+    /// The host has done or seen something for synchronous replication.
     Sync(SyncEvent),
     /// A round on the witness has ended with the peer's lease, or with an error.
     Witnessed(Round, Result<Option<Lease>, String>),
@@ -116,7 +116,7 @@ impl Core {
         self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
     }
 
-    /// Changes what this host reports about its volumes. Writes no record if that stays the same.
+    /// Changes what this host reports about its volumes. Writes no record if the report stays the same.
     pub(super) fn update_standbys(
         &mut self,
         out: &mut Vec<Effect>,

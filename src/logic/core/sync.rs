@@ -19,11 +19,11 @@ use muster_model::{
 pub enum SyncEvent {
     /// A server can stream its log to this host.
     Begin(String, HostId, Database),
-    /// Its commits wait for the standby.
+    /// The database's commits wait for the standby.
     Waiting(String, u64),
-    /// Its session has to end, for this reason.
+    /// The database's session has to end, for this reason.
     End(String, u64, SyncNote),
-    /// Its commits no longer wait.
+    /// The database's commits no longer wait.
     Released(String, u64),
     /// A service gets no session, for this reason.
     Noted(String, SyncNote),
@@ -66,7 +66,7 @@ impl Core {
             })
     }
 
-    /// Applies an event, records the sessions of other hosts, and completes the ends that those have recorded.
+    /// Applies an event, records the sessions of other hosts, and completes the ends that those hosts have recorded.
     pub(super) fn step_sync(&mut self, event: Option<SyncEvent>, out: &mut Vec<Effect>) {
         let is_used = self.state.standbys().any(|(_, report)| !report.sync.is_unused());
         if !is_used && event.is_none() {
@@ -123,7 +123,7 @@ impl Core {
     }
 }
 
-/// Updates what is reported beside the ledger, and returns the input for that.
+/// Updates what is reported beside the ledger, and returns the input for the ledger.
 fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Database>> {
     match event {
         SyncEvent::Begin(name, standby, database) => {

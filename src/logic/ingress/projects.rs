@@ -32,7 +32,7 @@ impl<'a> Project<'a> {
         found.map(|(service, deployment)| (&self.revision.app, *service, *deployment))
     }
 
-    /// Returns true if one of its deployments is on a network of another project.
+    /// Returns true if one of this project's deployments is on a network of another project.
     pub(super) fn shares_network(&self, deployment: &Deployment, other: &Self) -> bool {
         let mut joined =
             deployment.networks.keys().filter_map(|key| self.revision.networks.get(key));

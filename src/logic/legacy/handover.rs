@@ -20,16 +20,16 @@ pub fn other_recipient<'a>(
     }
 }
 
-/// Returns true if a volume may be handed over to a host: a plan has it there, and that host reports its partial copy,
-/// without which the handover would be forgotten.
+/// Returns true if a volume may be handed over to a host: a plan has the volume there, and that host reports its
+/// partial copy, without which the handover would be forgotten.
 pub fn may_hand_over(view: &ClusterView<'_>, volume: &str, to: &HostId) -> bool {
     let is_older = view.hosts.get(to).is_some_and(|host| !host.facts.completes_moves);
     let is_planned = view.plans.values().any(|plan| plan.pins.get(volume) == Some(to));
     is_older || is_planned && view.has_volume(to, &incoming(volume))
 }
 
-/// Returns the volumes that another host has handed over to this one, outside of a move that it knows. That host
-/// waits until the incomplete copy here is gone.
+/// Returns the volumes that another host has handed over to this host, outside of any known move. That host waits until
+/// the incomplete copy here is gone.
 pub fn cancelled(view: &ClusterView<'_>) -> Vec<String> {
     let waiting = view.state.standbys().filter(|(host, _)| view.liveness(host) == Liveness::Alive);
     let waiting = waiting

@@ -24,7 +24,7 @@ pub(crate) fn premature(view: &ClusterView<'_>, plan: &Plan) -> Vec<Move> {
         let name = &spec.name;
         let is_incomplete = view.has_volume(to, &incoming(name))
             || !view.has_volume(to, name) && view.has_volume(from, name);
-        // Otherwise, the plan is right to have it there.
+        // Otherwise, the plan is right to have the volume there.
         let has_arrived = is_accepted(view, plan, one)
             || moved_to(view, name, from).is_some()
             || is_list_stale(view, to)

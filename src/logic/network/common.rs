@@ -18,7 +18,8 @@ impl<T> Previous<'_, T> {
 /// A network of an app.
 pub(crate) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);
 
-/// Returns the networks that several apps may join, by name. They are declared as external by at least one of them.
+/// Returns the networks that several apps may join, by name. At least one of the apps declares such a network as
+/// external.
 pub(crate) fn common_networks<'v>(
     view: &ClusterView<'v>,
 ) -> BTreeMap<&'v str, BTreeSet<AppNetwork<'v>>> {

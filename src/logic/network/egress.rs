@@ -15,7 +15,7 @@ use muster_model::{
     AppName, Egress, EgressIntent, NameTable, NetworkBlock, ProjectEgress, ipv6_range,
 };
 
-/// Returns the setting of a project, or `None` if it has none. One that cannot be read counts as restricted.
+/// Returns the setting of a project, or `None` if it has none. A setting that cannot be read counts as restricted.
 pub fn project_egress(state: &State, app: &AppName) -> Option<Egress> {
     let name = ProjectEgress::stored_name(app);
     state.stored_info(&name)?;
@@ -33,7 +33,7 @@ pub fn is_restricted(view: &ClusterView<'_>, app: &AppName) -> bool {
 struct Bridge<'v> {
     block: &'v NetworkBlock,
     is_internal: bool,
-    /// By its project or its own setting.
+    /// Whether the project or the network's own setting restricts egress.
     is_restricted: bool,
 }
 
@@ -100,7 +100,7 @@ fn host_addresses(view: &ClusterView<'_>) -> BTreeSet<IpAddr> {
 }
 
 /// Removes the `dns` servers that a restricted container may not reach, since the resolver would query them from the
-/// host. Without a server of its own, a container uses those of the host.
+/// host. Without a server of its own, a container uses the host's servers.
 pub(super) fn restrict_name_servers(view: &ClusterView<'_>, table: &mut NameTable) {
     if table.servers.is_empty() {
         return;

@@ -70,7 +70,7 @@ pub(crate) fn update_intent(
     }
 }
 
-/// Returns true if a replica with the host's network is assigned to this host. It may be a DNS server.
+/// Returns true if a replica with the host's network is assigned to this host. Such a replica may be a DNS server.
 fn shares_host_network(view: &ClusterView<'_>, apps: &[App<'_>]) -> bool {
     apps.iter().any(|(_, plan, deployments)| {
         deployments.iter().any(|(service, deployment)| {
@@ -225,9 +225,9 @@ pub fn ready<'v>(
     assignments.filter_map(move |a| Some((a, *view.serving_status(a)?.addresses.get(network)?)))
 }
 
-/// Returns the endpoints for connections to a service: its ready replicas on hosts that this one can reach. If there
-/// are none, returns those that were ready last. Their packets may be lost, but clients repeat them until the host is
-/// back or another replica is ready, while many would give up after a refusal.
+/// Returns the endpoints for connections to a service: its ready replicas on hosts that this host can reach. If there
+/// are none, returns the replicas that were ready last. Their packets may be lost, but clients repeat them until the
+/// host is back or another replica is ready, while many would give up after a refusal.
 ///
 /// Nearby replicas are preferred, except with affinity: a client must find its replica through any host.
 pub(crate) fn endpoints<'v>(
@@ -363,7 +363,7 @@ fn published(
     (singles.into_iter().map(|range| range.first).collect(), ranges)
 }
 
-/// Adds the ports of one-off containers, which replace those of a service without endpoints.
+/// Adds the ports of one-off containers, which replace the ports of a service without endpoints.
 fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<PublishedRange>) {
     let publishes = |run: &Run| {
         let extras = &run.variant.extras;

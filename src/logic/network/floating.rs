@@ -27,10 +27,10 @@ pub enum InvalidAddress {
     /// Loopback, multicast, link-local and similar addresses.
     #[error("it is not a routable unicast address")]
     Special,
-    /// Containers or services may get it.
+    /// Containers or services may get the address.
     #[error("it is in the cluster's pool")]
     InPool,
-    /// A host has it, even one that is down.
+    /// The address belongs to a host, which may be down.
     #[error("it is an address of host `{0}`")]
     OfHost(String),
     /// The list of hosts has an unknown name.
@@ -125,13 +125,13 @@ pub fn is_held(view: &ClusterView<'_>, settings: &FloatingAddress) -> bool {
 /// Another host that knows an address.
 #[derive(Debug, Clone)]
 pub struct Peer {
-    /// Its id.
+    /// The peer's id.
     pub host: HostId,
-    /// Its last report.
+    /// The peer's last report.
     pub status: FloatingStatus,
     /// Whether that report still applies.
     pub is_live: bool,
-    /// Whether it has been silent for longer than an agent's restart takes.
+    /// Whether the peer has been silent for longer than an agent's restart takes.
     pub is_gone: bool,
 }
 

@@ -355,8 +355,8 @@ fn templated_names(
         .collect()
 }
 
-/// Returns the replicas of a service whose containers are running, ready or not, because clients of a specific replica
-/// may be waiting for it, with their address and host. Of two copies, returns the ready one.
+/// Returns the running replicas of a service, with their address and host. Includes unready replicas, because clients
+/// of a specific replica may be waiting for it. Of two copies of a replica, returns the ready copy.
 fn running<'v>(
     view: &'v ClusterView<'_>,
     app: &AppName,

@@ -13,18 +13,18 @@ use muster_model::{HostId, ReplicaId, Replicas, Waiting};
 /// What happens to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainOutcome {
-    /// It starts on that host, and stops here once the new one is healthy.
+    /// The replica starts on that host, and stops here once its replacement is healthy.
     Moves(HostId),
-    /// It runs once on each suitable host, and this one is no longer suitable.
+    /// The service runs once on each suitable host, and this host is no longer suitable.
     Ends,
-    /// It stays with its data.
+    /// The replica stays with its data.
     HasData {
         /// The name of a volume, or the path of a bind mount.
         data: String,
-        /// A host that is suitable for it, apart from the data.
+        /// A host that is suitable for the replica, apart from the data.
         fits: Option<HostId>,
     },
-    /// It stays because no other host is suitable, for these reasons.
+    /// The replica stays because no other host is suitable, for these reasons.
     NoHostFits(Waiting),
 }
 

@@ -65,7 +65,7 @@ pub struct LocateInput<'a> {
 pub struct Located {
     /// The host of each volume and path. Omits data that can be created on any host.
     pub data: BTreeMap<LocalData, HostId>,
-    /// The same for the data of single replicas, by the name of the volume or path.
+    /// The placement of the data of single replicas, by the name of the volume or path.
     pub replica_data: BTreeMap<String, ReplicaData>,
     /// Paths on file servers, with the hosts that mount them.
     pub shared: BTreeMap<String, BTreeSet<HostId>>,
@@ -139,7 +139,7 @@ pub fn locate(input: LocateInput<'_>) -> Located {
                     }),
                 );
                 if !input.found.contains_key(&host) {
-                    // It may have any data.
+                    // A host that has not reported may have any data.
                     continue;
                 }
             }
@@ -163,7 +163,7 @@ pub fn locate(input: LocateInput<'_>) -> Located {
 
 impl Located {
     /// Returns the revision with the locations of its data. Omits locations that follow from the plan or from where
-    /// most files are, so that older versions can plan it.
+    /// most files are, so that older versions can plan the revision.
     pub fn settle(&self, input: LocateInput<'_>, mut revision: Revision) -> Revision {
         let LocateInput { view, here, found, .. } = input;
         let winner = view.state.winner(&revision.app);
@@ -226,7 +226,7 @@ fn key(data: &LocalData) -> &str {
     data.path.as_deref().unwrap_or(&data.name)
 }
 
-/// A job, or a service with those that share its network, and the data that ties it to a host.
+/// A job, or a service with the services that share its network, and the data that ties it to a host.
 #[derive(Debug, Clone)]
 struct PlacementUnit<'a> {
     name: &'a ServiceName,
@@ -237,7 +237,7 @@ struct PlacementUnit<'a> {
 }
 
 impl PlacementUnit<'_> {
-    /// Returns true if it may write to a path.
+    /// Returns true if the unit may write to a path.
     fn writes(&self, path: &str) -> bool {
         self.deployment.mounts().any(|mount| match &mount.source {
             MountSource::Bind { path: bound, .. } => {
@@ -257,7 +257,7 @@ fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     units
 }
 
-/// Returns the services that own their network, with the requirements of those that share it.
+/// Returns the services that own their network, with the requirements of the services that share it.
 pub(crate) fn pods(
     revision: &SealedRevision,
 ) -> impl Iterator<Item = (&ServiceName, Cow<'_, Deployment>)> {
@@ -346,8 +346,8 @@ pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<St
     }
     last.retain(|_, host| !state.is_removed(host));
     for (name, host) in &mut last {
-        // A move to that host may have been cancelled by `down`.
-        // Hosts only report the paths that muster manages, and another app may use the same one elsewhere.
+        // A move to that host may have been cancelled by `down`. Hosts only report the paths that muster manages, and
+        // another app may use the same path elsewhere.
         let is_tracked = !is_path_name(name)
             || last_run(view, app)
                 .is_some_and(|last| moves::ordered(last).iter().any(|one| one.spec.name == *name));

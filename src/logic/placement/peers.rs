@@ -1,5 +1,5 @@
-//! Recognizes services that are members of one clustered database. They replicate their data themselves, so keeping it on
-//! one host would defeat their purpose.
+//! Recognizes services that are members of one clustered database. They replicate their data themselves, so keeping the
+//! data on one host would defeat their purpose.
 
 use muster_model::{Revision, ServiceName};
 

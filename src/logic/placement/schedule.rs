@@ -27,11 +27,11 @@ use muster_model::{
 pub struct Request<'a> {
     /// Id of the replica.
     pub replica: &'a ReplicaId,
-    /// Its Deployment.
+    /// The replica's deployment.
     pub deployment: &'a Deployment,
-    /// The only host that has its data, if any.
+    /// The only host that has the replica's data, if any.
     pub pinned: Option<&'a HostId>,
-    /// Its current host, which is preferred because it already has the image.
+    /// The replica's current host, which is preferred because it already has the image.
     pub current: Option<&'a HostId>,
 }
 
@@ -244,7 +244,7 @@ pub fn lost_port(deployment: &Deployment, view: &HostView<'_>) -> Option<(u16, P
 }
 
 /// Returns true if a host is under high load. Only considered for new replicas, and never a reason to move existing
-/// ones.
+/// replicas.
 pub fn is_strained(view: &HostView<'_>) -> bool {
     crate::host::load::is_strained(view.facts.inventory.busy)
 }

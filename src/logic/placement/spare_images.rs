@@ -17,7 +17,7 @@ use muster_model::{
 const BUILT_TAG_PREFIX: &str = "muster-";
 /// Delay before the registry of an image is asked. Registries limit requests, and a rollout often copies it anyway.
 const REGISTRY_DELAY: Duration = Duration::from_secs(60);
-/// First pause between attempts. It doubles with each one.
+/// First pause between attempts. Doubles with each attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 /// Longest pause between attempts.
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
@@ -25,9 +25,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 /// An image that only this host has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Single {
-    /// Its reference.
+    /// The image's reference.
     pub image: String,
-    /// Whether its registry may have it, in which case it needs no copy.
+    /// Whether a registry may have the image, which then needs no copy.
     pub may_be_pulled: bool,
     /// Hosts that can keep a copy, the best first.
     pub hosts: Vec<HostId>,
@@ -126,7 +126,7 @@ pub fn needed_for_bursts(view: &ClusterView<'_>) -> Vec<Single> {
     missing.map(|image| Single { image, may_be_pulled: false, hosts: Vec::new() }).collect()
 }
 
-/// Returns the other hosts that can keep an image, first those on which its service can run.
+/// Returns the other hosts that can keep an image, starting with the hosts on which the image's service can run.
 fn candidate_hosts(
     view: &ClusterView<'_>,
     image: &str,

@@ -137,7 +137,7 @@ impl<'a> Planner<'a> {
         Some(Waiting::Dependency { service: service.clone(), until, over_limit: false })
     }
 
-    /// Marks the replicas of a service that were started with another spec of such a dependency.
+    /// Marks the replicas of a service that were started with another spec of a dependency that has `restart: true`.
     pub(super) fn mark_outdated(&mut self, service: &ServiceName) {
         let Some(target) = self.targets.get(service) else { return };
         let specs = self.dependency_specs(&target.deployment);
@@ -157,7 +157,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Keeps replicas of removed services while others that depend on them still exist. Pods are removed as a whole.
+    /// Keeps replicas of removed services while other services that depend on them still exist. Pods are removed as a
+    /// whole.
     pub(super) fn wind_down(&mut self) {
         let before = self.previous.map(|plan| plan.assignments.as_slice()).unwrap_or_default();
         let going = before.iter().filter(|a| self.is_removed(&a.replica.service) && !a.outgoing);

@@ -53,9 +53,9 @@ pub fn environment(
 enum WorkerState {
     Healthy,
     Finished,
-    /// It has failed, with the reason.
+    /// The member has failed, with the reason.
     Failed(String),
-    /// It was lost for external reasons.
+    /// The member was lost for external reasons.
     Lost(String),
 }
 

@@ -16,7 +16,7 @@ use muster_model::{
 const MOVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl<'a> Planner<'a> {
-    /// Loads failed moves from the previous plan. Drops those that no longer apply: the service runs there now, has
+    /// Loads failed moves from the previous plan. Drops the moves that no longer apply: the service runs there now, has
     /// another spec, or the host is gone.
     pub(super) fn load_move_backoffs(&mut self) {
         let Some(previous) = self.previous else { return };
@@ -114,8 +114,8 @@ impl<'a> Planner<'a> {
         self.load.shuns(&self.replica(service, 0), host)
     }
 
-    /// Reverts the assignment of a replica to a host if it is healthy elsewhere and failed to start on that host
-    /// before. Returns whether it did.
+    /// Reverts the assignment of a replica to a host if the replica is healthy elsewhere and failed to start on that
+    /// host before. Returns whether the assignment was reverted.
     pub(super) fn revert_blocked_move(&mut self, old: &Assignment, target: &Target<'_>) -> bool {
         let Some(new) = self.assignments.get(&old.replica) else { return false };
         let service = &old.replica.service;
@@ -134,7 +134,7 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Returns the generation of a cancelled move if it is higher than the current one.
+    /// Returns the generation of a cancelled move if it is higher than the current generation.
     pub(super) fn cancelled_generation(&self, replica: &ReplicaId) -> Generation {
         let of_service = self.abandoned.get(&replica.service);
         let generation = of_service.and_then(|of_service| of_service.get(&replica.index));
@@ -142,7 +142,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Drops the generations of cancelled moves once their replicas have higher ones or were removed.
+/// Drops the generations of cancelled moves once their replicas have higher generations or were removed.
 pub(super) fn prune_cancelled(
     given_up: &mut BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     existing: &[Assignment],

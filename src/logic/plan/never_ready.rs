@@ -1,4 +1,5 @@
-//! Remembers which versions of a service failed without ever being ready, so that `muster rollback` does not choose one.
+//! Remembers which versions of a service failed without ever being ready, so that `muster rollback` does not choose
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

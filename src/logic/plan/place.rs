@@ -48,7 +48,7 @@ impl<'a> Planner<'a> {
             return false;
         }
         let placed = if pins.len() > 1 {
-            // Its data is spread over several hosts, so no host has all of it.
+            // The replica's data is spread over several hosts, so no host has all of it.
             Err(Rejections::everywhere(Filter::Data, self.view))
         } else {
             let pinned = pins.first().map(|(_, host)| host);

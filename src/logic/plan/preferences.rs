@@ -69,7 +69,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// `host-gateway` only reaches the container's own host. So services with it follow those on the host's network.
+    /// `host-gateway` only reaches the container's own host. So services that use it follow the services on the host's
+    /// network.
     fn prefer_host_network(&mut self) {
         let servers = self
             .candidates(|it| it.container.uses_host_network() && it.replicas == Replicas::Count(1));

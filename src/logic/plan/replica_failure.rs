@@ -1,4 +1,4 @@
-//! Tells from its status whether a new replica has failed.
+//! Decides from a new replica's status whether it has failed.
 
 use muster_model::{Health, Phase, ReplicaStatus};
 

@@ -1,8 +1,8 @@
 //! Rolling updates and rollbacks: decides which replica is replaced next, and when its old copy is removed.
 //! [`super::rollout_health`] decides beforehand whether to continue, pause or roll back.
 //!
-//! A new replica has to be healthy before the old one is removed and the next one is replaced: according to its health
-//! check, or without one by running for a while. After a restart, it has to run for longer, and until then no further
+//! A new replica has to be healthy before the old replica is removed and the next is replaced. Without a health check,
+//! healthy means running for a while. After a restart, the replica has to run for longer, and until then no further
 //! replica of its deployment is removed.
 
 use std::borrow::Cow;
@@ -53,12 +53,12 @@ impl<'a> Planner<'a> {
             };
             let mut room = self.update_budget(service, current.len() + old.len(), current.len());
             let (up, down): (Vec<_>, Vec<_>) = old.into_iter().partition(|a| self.view.is_up(a));
-            // Replicas that do not serve are replaced immediately; those that serve wait for them.
+            // Replicas that do not serve are replaced immediately; serving replicas wait for these replacements.
             budget = budget.saturating_sub(down.len());
             for assignment in down {
                 // An unreachable host may return soon with all its replicas.
                 let is_alive = self.view.liveness(&assignment.host) == Liveness::Alive;
-                // The current host must report a single writer first, or its successor would not wait for it.
+                // The current host must report a single writer first, or the writer's successor would not wait for it.
                 let is_unreported = self.view.status(&assignment).is_none()
                     && target.is_single_writer(assignment.replica.index);
                 if is_alive && !is_unreported {
@@ -78,8 +78,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Replaces a replica if another one with the new spec is allowed. A replica that only moves keeps its spec.
-    /// Returns whether it was its turn.
+    /// Replaces a replica if another replica with the new spec is allowed. A replica that only moves keeps its spec.
+    /// Returns whether it was this replica's turn.
     fn try_replace(
         &mut self,
         old: &Assignment,
@@ -105,7 +105,7 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Replaces a replica. One that has to stop first keeps running until its host has the new images.
+    /// Replaces a replica. A replica that has to stop first keeps running until its host has the new images.
     fn pull_and_replace(&mut self, old: &Assignment, target: &'a Target<'a>) {
         if !self.needs_pull(old, target) {
             return self.replace(old, target);
@@ -178,13 +178,14 @@ impl<'a> Planner<'a> {
         self.update_budget(&replica.service, total, current) > 0
     }
 
-    /// Returns true if a failed replica is within the allowed number of failures, so that others do not wait for it.
+    /// Returns true if a failed replica is within the allowed number of failures, so that other replicas do not wait
+    /// for it.
     fn tolerates_failure(&self, assignment: &Assignment) -> bool {
         let rollout = self.rollouts.get(&assignment.replica.service);
         rollout.is_some_and(|rollout| rollout.failed.contains_key(&assignment.replica.index))
     }
 
-    /// Returns true if a replica keeps running while its successor starts, wherever that is placed.
+    /// Returns true if a replica keeps running while its successor starts, wherever the successor is placed.
     fn starts_first(&self, old: &Assignment, target: &Target<'_>) -> bool {
         let deployment = &target.deployment;
         let pinned = match deployment.replicas {
@@ -209,7 +210,8 @@ impl<'a> Planner<'a> {
         let start_first = self.starts_first(old, target);
         self.assignments.remove(&old.replica);
         self.load.remove(&old.host, &old.replica, deployment, &old.devices);
-        // In parallel with its old copy, it needs other devices. If none are free, it stops first and reuses them.
+        // To run beside its old copy, the new replica needs other devices. If none are free, the old copy stops first
+        // and its devices are reused.
         if start_first {
             self.load.hold(&old.host, &old.devices);
         }
@@ -222,7 +224,7 @@ impl<'a> Planner<'a> {
             }
         }
         placed = placed && !(start_first && self.revert_blocked_move(old, target));
-        // The new copy gets the data of the old one, and has to be the only writer.
+        // The new copy gets the data of the old copy, and has to be the only writer.
         let new = self.assignments.get(&old.replica);
         let start_first = start_first
             && !(new.is_some_and(|new| new.host == old.host) && self.has_anonymous_volumes(old));
@@ -236,7 +238,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if an unready replica should be kept as a fallback during an update. A brief database outage can
-    /// fail every readiness check at once, and stopping the replicas would add their drain and startup time to it.
+    /// fail every readiness check at once, and stopping the replicas would add their drain and startup time to the
+    /// outage.
     fn may_recover(&self, old: &Assignment, target: &Target<'_>) -> bool {
         let has_come_up = self.view.status(old).is_some_and(|status| {
             status.phase == Phase::Running
@@ -263,8 +266,8 @@ impl<'a> Planner<'a> {
         has_host_ports(deployment) || new.devices.iter().flatten().any(|id| of_old.contains(id))
     }
 
-    /// Removes an old copy once its successor is healthy. It stays if there is no successor, or while another new
-    /// replica of its deployment has problems.
+    /// Removes an old copy once its successor is healthy. The old copy stays if there is no successor, or while another
+    /// new replica of its deployment has problems.
     pub(super) fn drop_outgoing(&mut self) {
         let mut outgoing = std::mem::take(&mut self.outgoing);
         // The result is the same for all replicas of a spec, of which there may be thousands.

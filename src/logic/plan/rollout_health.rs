@@ -27,7 +27,7 @@ pub(super) struct Evaluation {
     pub(super) requeue_after: Option<Duration>,
 }
 
-/// Evaluates every rollout for `revision`, and starts the necessary ones.
+/// Evaluates every rollout for `revision`, and starts the necessary rollouts.
 pub(super) fn evaluate(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
@@ -113,13 +113,13 @@ impl<'a> RolloutContext<'a> {
         self.plan.of_service(self.service).iter()
     }
 
-    /// Returns its assignments, except for outgoing ones.
+    /// Returns the deployment's assignments, except for outgoing replicas.
     fn assignments(&self) -> impl Iterator<Item = &'a Assignment> {
         self.all().filter(|assignment| !assignment.outgoing)
     }
 
     /// Returns the rollout for a new spec, or `None` if all replicas already have it or none has ever been ready. If
-    /// another rollout was in progress, its spec is not proven, so a rollback restores the one before it.
+    /// another rollout was in progress, its spec is not proven, so a rollback restores the spec before that rollout.
     fn start_rollout(&self, view: &ClusterView<'_>, before: Option<Rollout>) -> Option<Rollout> {
         // A completed one-shot cannot be restored, as it would run again.
         if self.deployment.is_one_shot() {
@@ -223,7 +223,7 @@ impl Evaluator<'_> {
                 Verdict::Pending => {}
             }
         }
-        // A pull for an earlier revision says nothing about this one.
+        // A pull for an earlier revision says nothing about this revision.
         let awaited =
             if rollout.stage.is_back() { &rollout.from.revision } else { self.revision.id() };
         let pulling = context.assignments().filter(|a| a.pulls.as_ref() == Some(awaited));
@@ -297,7 +297,7 @@ impl Evaluator<'_> {
     fn roll_back(&self, context: &RolloutContext<'_>, rollout: &mut Rollout, reason: String) {
         let from = self.view.state.revision(&self.revision.app, &rollout.from.revision);
         let is_there = from.is_some_and(|from| from.deployments.contains_key(context.service));
-        // There is nothing to roll back to if the desired spec is the last healthy one.
+        // There is nothing to roll back to if the desired spec is the last healthy spec.
         let is_other = rollout.from.spec_hash != *context.desired_hash;
         rollout.stage = if is_there && is_other { Stage::RollingBack } else { Stage::Paused };
         rollout.reason = Some(reason);

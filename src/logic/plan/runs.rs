@@ -2,7 +2,7 @@
 //!
 //! A run is a replica with a unique, increasing number. The plan contains which schedules and requests were processed,
 //! so the next coordinator does not repeat them. A scheduled run is announced to the other hosts before it starts, so
-//! that a coordinator that dies either leaves this information to the next one or has not started the run. During a
+//! that a coordinator that dies either leaves this information to its successor or has not started the run. During a
 //! partition, two coordinators may each start a run for the same time; for a job with local data, only the side with
 //! the data does.
 
@@ -70,7 +70,7 @@ fn trim(runs: &mut Runs) {
 }
 
 impl<'a> Planner<'a> {
-    /// Loads runs from the previous plan and those from other sides of a partition.
+    /// Loads runs from the previous plan and the plans from other sides of a partition.
     pub(super) fn load_runs(&mut self) {
         for plan in self.previous.into_iter().chain(self.concurrent_plans.iter().copied()) {
             for (host, number) in &plan.asked {
@@ -217,7 +217,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Advances a run by one step. `before` is another unfinished one with the same name, and `blocked` names a job
+    /// Advances a run by one step. `before` is another unfinished run with the same name, and `blocked` names a job
     /// that has to end first.
     fn advance_run(
         &mut self,
@@ -322,7 +322,7 @@ impl<'a> Planner<'a> {
             !is_takeover && moved_to(self.view, name, &prior.host).is_some()
         };
         let is_stranded = |(name, host): &(String, HostId)| {
-            // The volume left before the run could start. It would get an empty or stale one.
+            // The volume left before the run could start. The run would get an empty or stale volume.
             let is_absent = self.view.volume_host(name).is_some()
                 && volumes.is_some_and(|volumes| !volumes.contains(name));
             *host != prior.host && (is_absent || has_moved(name))

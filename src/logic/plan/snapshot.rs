@@ -1,8 +1,8 @@
 //! Advances an order to take or restore a snapshot ([`crate::volumes::snapshots`]).
 //!
 //! All containers stop, and the hosts with data copy it. Then the new version starts, while published ports and sites
-//! do not lead to the app. If it fails before it is ready, no client has seen a write that the snapshot lacks, so the
-//! coordinator rolls back with the data.
+//! do not lead to the app. If the new version fails before it is ready, no client has seen a write that the snapshot
+//! lacks, so the coordinator rolls back with the data.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,7 @@ enum Verdict {
     Failed(String),
 }
 
-/// Returns a failed order with its summary, which names each changed service like that of a rollout.
+/// Returns a failed order with its summary, which names each changed service as a rollout's summary does.
 pub(super) fn undone(progress: &SnapshotProgress) -> Option<(RevisionId, String)> {
     let reason = progress.failure.as_ref().filter(|_| progress.stage == SnapshotStage::Failing)?;
     let each: Vec<_> =
@@ -122,8 +122,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the combined result of the hosts that take part in a stage. Those with data are awaited even if they
-    /// are dead: on the other side of a partition, the order may go on.
+    /// Returns the combined result of the hosts that take part in a stage. Hosts with data are awaited even if they are
+    /// dead: on the other side of a partition, the order may go on.
     fn hosts_verdict(&self, progress: &SnapshotProgress) -> Verdict {
         let is_stop =
             matches!(progress.stage, SnapshotStage::Stopping | SnapshotStage::StoppingToRestore);
@@ -193,7 +193,7 @@ impl<'a> Planner<'a> {
         Verdict::Pending
     }
 
-    /// Returns why the changed services, or those on which they depend, cannot run.
+    /// Returns why the changed services, or the services on which they depend, cannot run.
     fn trial_failure(&self, changed: &BTreeSet<ServiceName>) -> Option<String> {
         let mut ended = self.rollouts.iter().filter(|(service, rollout)| {
             changed.contains(*service) && !matches!(rollout.stage, Stage::Rolling | Stage::Canary)
@@ -283,7 +283,7 @@ impl<'a> Planner<'a> {
         self.snapshot.as_ref().map_or(SnapshotStage::Done, |progress| progress.stage)
     }
 
-    /// Returns true if a changed service stays stopped until the unchanged ones with data are back. In an ordinary
+    /// Returns true if a changed service stays stopped until the unchanged services with data are back. In an ordinary
     /// update they keep running, so files often omit `depends_on` for a database.
     pub(super) fn awaits_data_services(&self, service: &ServiceName) -> bool {
         let progress = self.snapshot.as_ref().filter(|one| one.order == *self.revision.id());

@@ -27,7 +27,7 @@ impl ClusterView<'_> {
     }
 
     /// Returns the status of a container that served for this replica on its host, and has not exited yet. With a
-    /// `drain`, it must get no new connections.
+    /// `drain`, the container must get no new connections.
     pub(crate) fn stopping_predecessor(
         &self,
         plan: &Plan,
@@ -38,7 +38,7 @@ impl ClusterView<'_> {
             return None;
         }
         self.statuses_of(&next.host).find(|old| {
-            // Its host may not have seen the new plan yet.
+            // The old replica's host may not have seen the new plan yet.
             let is_leaving =
                 old.phase == Phase::Stopping || old.ready && old.generation < next.generation;
             old.replica == next.replica && is_leaving && !old.past.open_ports.is_empty()

@@ -1,7 +1,9 @@
-//! Lets services continue from standby copies of their volumes when the host of these has failed or cannot find them: on
-//! request, or by itself if that host has given them up or more than half of the members are sure of its failure.
+//! Lets services continue from standby copies of their volumes when the volumes' host has failed or cannot find them:
+//! on request, or automatically if that host has given the volumes up or more than half of the members are sure of its
+//! failure.
 //!
-//! Of two plans that were made during a partition, the one with the last takeover of a volume knows where it is.
+//! Of two plans that were made during a partition, the one with the last takeover of a volume knows where the volume
+//! is.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,7 @@ use crate::volumes::standby::{Group, automatic_successor, groups, successor, syn
 use muster_model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
-    /// Loads the takeovers of all plans, and the location of each volume after the last one.
+    /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
     pub(super) fn load_takeovers(&mut self) {
         let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         for (plan, (volume, takeover)) in
@@ -34,7 +36,7 @@ impl<'a> Planner<'a> {
             let host = plan.pins.get(volume);
             match host.filter(|host| !self.view.state.is_removed(host)) {
                 Some(host) => _ = self.pins.insert(volume.clone(), host.clone()),
-                // The user has given up its data.
+                // The user has given up the volume's data.
                 None => _ = self.pins.remove(volume),
             }
         }
@@ -105,8 +107,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Drops the locations and takeovers of what `down -v` deletes. Those of folders and kept volumes stay until every
-    /// host has acted on them.
+    /// Drops the locations and takeovers of what `down -v` deletes. The records for folders and kept volumes stay until
+    /// every host has acted on them.
     pub(super) fn forget_deleted_volumes(&mut self) {
         self.pins.retain(|name, _| {
             survives_removal(self.view, self.revision, name) && self.takeovers.contains_key(name)
@@ -118,7 +120,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns true if the services of a group no longer write on a host: it says so, or it has been silent for long
+    /// Returns true if the services of a group no longer write on a host: the host says so, or has been silent for long
     /// enough and this side of a possible partition may decide.
     fn may_fail_over(&mut self, group: &Group, host: &HostId) -> bool {
         if self.view.liveness(host) == Liveness::Alive {
@@ -139,7 +141,7 @@ impl<'a> Planner<'a> {
         }
         let is_left = |(data, host): &(String, HostId)| {
             let is_passed_over = |takeover: &Takeover| {
-                // It has cancelled a move to that host.
+                // The takeover has cancelled a move to that host.
                 let never_arrives = !takeover.moved
                     && takeover.host == *host
                     && !self.view.has_volume(&assignment.host, data);
@@ -180,7 +182,7 @@ impl<'a> Planner<'a> {
         }
         for (volume, host) in places {
             if let Some(to) = self.moved_to(&volume, &host) {
-                // Another app may have moved it since this one's takeover.
+                // Another app may have moved the volume since this app's takeover.
                 if let Some(takeover) = self.takeovers.get_mut(&volume) {
                     takeover.moved |=
                         takeover.host == host && is_taken_over(self.view, &volume, takeover);
@@ -190,7 +192,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the replica that continues with the data of an overtaken one, if another plan already has it.
+    /// Returns the replica that continues with the data of a replica that was taken over, if another plan already has
+    /// such a successor.
     pub(super) fn successor_of(
         &self,
         assignment: &Assignment,
@@ -204,8 +207,9 @@ impl<'a> Planner<'a> {
         theirs.max_by_key(|assignment| assignment.generation)
     }
 
-    /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
-    /// can a later one, since its author may have missed the takeover, unless the promoted copy has been deleted.
+    /// Returns true if a revision can change the location of data. A revision that was accepted before a takeover
+    /// cannot. Nor can a later revision, since its author may have missed the takeover, unless the promoted copy has
+    /// been deleted.
     pub(super) fn may_relocate(&mut self, data: &str, host: &HostId) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
         let stays = !is_only_copy_left(self.view, data, host, takeover)

@@ -22,7 +22,7 @@ pub struct Target<'a> {
     pub revision: &'a SealedRevision,
     /// Hash of the spec.
     pub spec_hash: &'a str,
-    /// How its replicas are replaced.
+    /// How the deployment's replicas are replaced.
     pub policy: UpdatePolicy,
 }
 
@@ -192,7 +192,7 @@ pub fn run_of<'a>(revision: &'a Revision, run: &Run) -> Option<Cow<'a, Deploymen
     // The service keeps its address.
     container.lans.retain(|_, lan| is_job || !lan.is_static());
     if let Some(templates) = &mut container.templates {
-        // It uses the data of the first replica, whatever its own number.
+        // The run uses the data of the first replica, whatever its own number.
         templates.slot = Some(1);
     }
     container.command = command.clone().or_else(|| container.command.take());
@@ -237,7 +237,7 @@ fn extend(container: &mut ContainerSpec, extras: &Extras) {
     } = extras;
     if let Some(image) = image {
         container.image.clone_from(image);
-        // It is in no registry.
+        // The image is not in any registry.
         container.pull_policy = PullPolicy::Missing;
     }
     container.mounts.retain(|own| mounts.iter().all(|mount| mount.target != own.target));

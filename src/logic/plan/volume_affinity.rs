@@ -120,8 +120,8 @@ impl Planner<'_> {
         for group in all {
             let hosts: BTreeSet<&HostId> =
                 group.data.iter().filter_map(|data| places.get(&data.name)).collect();
-            // Data that already exists on several hosts does not tie services together; only those that share new data
-            // are placed as a group.
+            // Data that already exists on several hosts does not tie services together; only services that share new
+            // data are placed as a group.
             let parts = if hosts.len() < 2 {
                 vec![group]
             } else {
@@ -175,8 +175,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Calls the scheduler with the replicas that services need, the number of their current ones on each host, and the
-    /// load without these.
+    /// Calls the scheduler with the replicas that services need, the number of current replicas on each host, and the
+    /// load without the current replicas.
     fn try_placing<T>(
         &mut self,
         services: &[&ServiceName],
@@ -240,7 +240,7 @@ impl Planner<'_> {
                 continue;
             };
             let Some(view) = self.view.hosts.get(host) else { continue };
-            // Devices are assigned when it is placed.
+            // Devices are assigned when the replica is placed.
             let has_devices = !deployment.container.device_requests.is_empty();
             if view.liveness != Liveness::Alive || gang_of(deployment).is_some() || has_devices {
                 continue;

@@ -59,7 +59,7 @@ pub struct SubmitOptions<'a> {
     pub retry: bool,
     /// Decision about a running rollout.
     pub order: Option<&'a RolloutDecision>,
-    /// The operator, if the request came from a remote one.
+    /// The operator, if the request came from a remote client.
     pub by: Option<&'a str>,
     /// Host that received the request.
     pub asked: Option<&'a HostId>,
@@ -75,8 +75,8 @@ impl<'a> SubmitOptions<'a> {
     }
 }
 
-/// Returns the revision to store, with its parents and sequence derived from the current ones, or `None` if the app
-/// is already in this state.
+/// Returns the revision to store, with its parents and sequence derived from the current revisions, or `None` if the
+/// app is already in this state.
 ///
 /// # Errors
 ///
@@ -160,7 +160,7 @@ pub fn next_revision(
     Ok(Some(requested))
 }
 
-/// Returns true if agents have only applied `volume protect` since `expected`. They do that for each submit anyway.
+/// Returns true if agents have only applied `volume protect` since `expected`. Agents apply it to each submit anyway.
 fn only_protects(state: &State, winner: &SealedRevision, expected: &RevisionId) -> bool {
     let before = state
         .revision(&winner.app, expected)
@@ -246,8 +246,8 @@ fn carry_over_rollouts(
     }
 }
 
-/// Keeps the manual replica count of an autoscaled service unless the submit has a newer one. Counts are numbered;
-/// 0 marks a new one without a number.
+/// Keeps the manual replica count of an autoscaled service unless the submit has a newer count. Counts are numbered; 0
+/// marks a new count without a number.
 fn carry_over_scale(winner: &SealedRevision, requested: &mut Revision) {
     for (service, deployment) in &mut requested.deployments {
         let Some(rules) = &mut deployment.autoscale else { continue };
@@ -275,7 +275,7 @@ fn carry_over_one_offs(state: &State, winner: &SealedRevision, requested: &mut R
     }
 }
 
-/// Assigns numbers to new container requests. Services without a new request keep their last one.
+/// Assigns numbers to new container requests. Services without a new request keep their last request.
 fn carry_over_requests(winner: &SealedRevision, requested: &mut Revision) {
     for (service, deployment) in &mut requested.deployments {
         let before = winner.deployments.get(service).and_then(|before| before.request.clone());

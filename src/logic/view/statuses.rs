@@ -6,7 +6,7 @@ use super::ClusterView;
 use muster_model::{Assignment, HostId, PullStatus, Record, ReplicaStatus};
 
 /// The records of each host about its replicas. They are only read on demand: a view is made for most events, and an
-/// index of all replicas would take most of the time that a host of a large cluster needs for one.
+/// index of all replicas would take most of the time that a host of a large cluster needs for a view.
 pub(super) type Statuses<'a> = BTreeMap<&'a HostId, &'a [Record]>;
 
 impl<'a> ClusterView<'a> {
@@ -29,7 +29,7 @@ pub(super) fn find<'a>(
         .binary_search_by_key(&Some(&assignment.replica.app), |record| record.key.app())
         .ok()?;
     let all = records[at].fact()?.as_replicas()?;
-    // They are nearly always sorted.
+    // The statuses are nearly always sorted.
     let found = all.binary_search_by_key(&sought, key_of).ok().map(|at| &all[at]);
     found.or_else(|| all.iter().rfind(|status| key_of(status) == sought))
 }

@@ -1,4 +1,4 @@
-//! The claims of sites: those of the ingress, and those in labels for other proxies.
+//! The claims of sites: the sites of the ingress, and the sites in labels for other proxies.
 
 use std::collections::BTreeMap;
 
@@ -31,9 +31,9 @@ impl Claims<'_> {
             // See `requests`.
             forward_auth: _,
             foreign_auth: _,
-            // The agent sets it.
+            // The agent sets this field.
             has_default: _,
-            // They only affect requests for the route's own host names.
+            // These fields only affect requests for the route's own host names.
             redirect: _,
             clients: _,
             trusted: _,

@@ -22,7 +22,7 @@ const SERVICE_OPTIONS: [&str; 5] = [
     "loadbalancer.sticky.cookie",
     "loadbalancer.sticky.cookie.",
 ];
-/// None of these makes Traefik read a file, or connect to anything else than the router's service.
+/// None of these options makes Traefik read a file, or connect to anything else than the router's service.
 const MIDDLEWARE_OPTIONS: [&str; 20] = [
     "addprefix.prefix",
     "basicauth.headerfield",
@@ -100,7 +100,7 @@ impl<'l> Setting<'l> {
         is_label(key).then_some(Self { is_http, kind, name, option, value })
     }
 
-    /// Returns what it refers to, without the suffix of the provider of labels.
+    /// Returns what the setting refers to, without the suffix of the provider of labels.
     fn references(&self) -> Vec<(Kind, &'l str)> {
         let kind = match (self.kind, self.option.as_str()) {
             (Kind::Router, "service") => Kind::Service,
@@ -184,7 +184,7 @@ pub(crate) fn defined(labels: &Labels) -> impl Iterator<Item = ProxyName> {
     settings(labels).map(|setting| ProxyName::new(setting.kind, setting.name))
 }
 
-/// Returns the names that labels refer to, other than those of other providers.
+/// Returns the names that labels refer to, except for names of other providers.
 pub(crate) fn referenced(labels: &Labels) -> impl Iterator<Item = ProxyName> {
     let all = settings(labels).flat_map(|setting| setting.references());
     all.filter(|(_, name)| !name.contains('@')).map(|(kind, name)| ProxyName::new(kind, name))
@@ -218,7 +218,7 @@ pub(crate) fn unchecked<'l>(labels: &'l Labels, scope: &Scope<'_>) -> Option<&'l
     let with_rule =
         BTreeSet::from_iter(settings(labels).filter(Setting::is_rule).map(|it| it.name));
     let is_allowed = |key: &str, value: &str| match Setting::parse(key, value) {
-        // Each replica would get other values than those that were checked.
+        // Each replica would get values that differ from the checked values.
         _ if value.contains("{{") => false,
         // A router without a rule gets the operator's default rule.
         Some(it) => {

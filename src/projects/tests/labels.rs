@@ -108,7 +108,7 @@ fn names_of_another_project_are_refused_and_hidden() {
     ] {
         let requested = labelled(&format!("{ROUTER}, {label}"));
         check_any(&with_traefik(), &requested, message);
-        // An older version may have accepted it.
+        // An older version may have accepted the label.
         assert_eq!(public_labels(with_traefik(), requested)["traefik.enable"], "false", "{label}");
     }
 }

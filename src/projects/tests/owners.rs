@@ -53,7 +53,7 @@ fn volume_stays_locked_after_its_service_and_its_history_are_gone() {
     check_any(&later, &mounting("shop_data"), refusal);
     assert!(check_volume(&later.state, &app(), "shop_data").is_err());
 
-    // An operator gives it to an open service, and a member takes the app down and up.
+    // An operator gives the volume to an open service, and a member takes the app down and up.
     later.submit(Revision { sequence: 2, ..mounting("shop_data") });
     later.submit(Revision { sequence: 3, ..file("shop", "", "") });
     check_any(&later, &mounting("shop_data"), "");

@@ -3,7 +3,7 @@
 use crate::Instance;
 use muster_model::{Container, ContainerState, Past, WallSeconds};
 
-/// Returns the start time of an exited process. For a running one, the phase already implies it.
+/// Returns the start time of an exited process. For a running process, the phase already implies the time.
 pub(super) fn last_start_time(container: &Container) -> Option<WallSeconds> {
     container.state.exit_code()?;
     start_time(container)
@@ -13,7 +13,7 @@ pub(super) fn start_time(container: &Container) -> Option<WallSeconds> {
     seconds(container.started)
 }
 
-/// Converts the engine's time. It returns 0 for events that have not happened.
+/// Converts the engine's time. The engine reports 0 for events that have not happened.
 fn seconds(nanos: i64) -> Option<WallSeconds> {
     let seconds = u64::try_from(nanos).ok()? / 1_000_000_000;
     (seconds > 0).then_some(WallSeconds(seconds))

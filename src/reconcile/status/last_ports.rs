@@ -10,7 +10,7 @@ use muster_model::{Phase, ReplicaStatus};
 pub(crate) struct LastPorts(BTreeMap<String, BTreeSet<u16>>);
 
 impl LastPorts {
-    /// Records the ports of ready replicas, and adds them to the status of stopping ones.
+    /// Records the ports of ready replicas, and adds them to the status of stopping replicas.
     pub(super) fn carry_over<'s>(&mut self, all: impl Iterator<Item = &'s mut ReplicaStatus>) {
         let mut before = std::mem::take(&mut self.0);
         for status in all.filter(|status| status.exit_code.is_none()) {

@@ -48,7 +48,7 @@ fn init_containers_run_in_order_before_the_main_container() {
         "they are not needed"
     );
     assert!(bench.status().ready);
-    // Restarts do not run them again.
+    // Restarts do not run the init containers again.
     bench.observe(&[container(1, 1, EXITED)]);
     bench.wait(200);
     assert_eq!(describe(&bench.step()), ["start c1.1"]);
@@ -102,7 +102,7 @@ fn failed_init_container_fails_a_one_shot() {
     assert_eq!(describe(&bench.step()), NOTHING);
     let status = bench.status();
     assert_eq!((status.phase, status.container.is_some()), (Phase::Failed, true));
-    // This tells the coordinator that it is over, and `up` runs it again.
+    // This status tells the coordinator that the one-shot is over, and `up` runs it again.
     assert_eq!((status.exit_code, status.again), (Some(1), None));
 }
 
@@ -148,7 +148,7 @@ fn failed_post_start_fails_the_replica_regardless_of_exit_code() {
     bench.deployment.restart = RestartPolicy::OnFailure { max_attempts: None };
     let greet = bench.observe(&[container(1, 1, RUNNING)]);
     assert_eq!(describe(&greet), ["greet c1.1 2"]);
-    // When it is stopped because of the failure, it exits with code 0.
+    // When the container is stopped because of the failure, it exits with code 0.
     bench.observe(&[container(1, 1, DONE)]);
     bench.finish(greet[0].0, Err("post_start 1 exited with code 3"));
     assert_eq!(describe(&bench.step()), NOTHING);
@@ -196,7 +196,7 @@ fn terminating_replica_is_reported_until_gone_across_restarts() {
     let mut before = Harness::new(&[assignment(1, 1)]);
     before.observe(&[container(1, 1, RUNNING)]);
     let status = before.status();
-    // Its agent is killed, and the container is no longer wanted when the next one starts.
+    // The agent is killed, and the container is no longer wanted when the next agent starts.
     let mut after = Harness::new(&[]);
     after.machine.restore_status([std::slice::from_ref(&status)].into_iter());
     after.set_containers(&[container(1, 1, RUNNING)]);

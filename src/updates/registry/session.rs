@@ -26,7 +26,8 @@ use muster_runtime::http_client::{self, HttpClient, TlsPolicy, parse_retry_after
 use muster_runtime::telemetry::chain;
 
 const HUB_HOST: &str = "registry-1.docker.io";
-/// With all of these, a registry returns the digest that Docker records: that of the index, if there is one.
+/// If a request accepts all of these types, the registry returns the digest that Docker records, which is the index's
+/// digest if there is an index.
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
     application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json";
@@ -125,7 +126,7 @@ impl Session {
         if response.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        // Such as `76;w=21600`.
+        // The header looks like `76;w=21600`.
         let left = header(&response, "ratelimit-remaining").and_then(|it| it.split(';').next());
         self.pulls_left = left.and_then(|left| left.trim().parse().ok());
         let digest = header(&response, DIGEST_HEADER).filter(|digest| {
@@ -175,7 +176,7 @@ impl Session {
             .map_err(|_| self.unexpected("sent an invalid image"))
     }
 
-    /// Returns a page of the tag list, and the query for the next one.
+    /// Returns a page of the tag list, and the query for the next page.
     pub(super) async fn tags(
         &mut self,
         query: &str,
@@ -195,7 +196,7 @@ impl Session {
         Ok((page.tags.into_iter().flatten().filter(is_tag).collect(), next))
     }
 
-    /// Returns a response with a success, status 404, or 405 to `HEAD`. Authenticates if the registry asks for that.
+    /// Returns a response with a success, status 404, or 405 to `HEAD`. Authenticates if the registry requires it.
     async fn request(
         &mut self,
         method: Method,

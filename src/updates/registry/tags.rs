@@ -20,7 +20,7 @@ const LONG_MIN: usize = 10_000;
 /// Number of tags that a continued list repeats. The last of them shows that nothing was skipped.
 const OVERLAP: usize = 100;
 
-/// Adds the tags to an answer, as far as the `running` ones need them. `appends` is true if new tags come last.
+/// Adds the tags to an answer, as far as the `running` tags need them. `appends` is true if new tags come last.
 pub(super) async fn fill(
     session: &mut Session,
     query: &Query,
@@ -51,7 +51,7 @@ pub(super) async fn fill(
     Ok(())
 }
 
-/// Lists the tags that count like the running ones. With a cursor, the result is only valid if it `is_continued`.
+/// Lists the tags that count like the running tags. With a cursor, the result is only valid if it `is_continued`.
 async fn list(
     session: &mut Session,
     running: &BTreeSet<String>,

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 3;
 pub(super) struct Causes<'a> {
     state: &'a State,
     revision: &'a SealedRevision,
-    /// Cache of the differences by earlier revision, as thousands of replicas may share one.
+    /// Cache of the differences by earlier revision, as thousands of replicas may share a revision.
     cache: BTreeMap<&'a RevisionId, Vec<Difference>>,
 }
 

@@ -90,7 +90,8 @@ pub(super) fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
     changes
 }
 
-/// Returns the services that their networks begin or cease to keep away from the LAN. That applies to running containers.
+/// Returns the services that gain or lose access to the LAN through their networks. The change applies to running
+/// containers.
 pub(super) fn egress(old: &Revision, new: &Revision) -> Vec<Change> {
     let is_open = |revision: &Revision, name: &ServiceName| {
         let deployment = revision.deployment(name)?;

@@ -22,9 +22,9 @@ pub struct Interruptions(BTreeMap<String, History>);
 struct History {
     /// The session in which the copy was last in sync.
     session: Option<(HostId, u64)>,
-    /// When it recovered from its latest interruptions.
+    /// When the copy recovered from its latest interruptions.
     recovered: Vec<Moment>,
-    /// The last known reason for one.
+    /// The last known reason for an interruption.
     reason: Option<String>,
 }
 

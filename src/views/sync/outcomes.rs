@@ -36,7 +36,7 @@ impl Outcomes {
         Self(all)
     }
 
-    /// Drops the databases of other apps, which its members must not see.
+    /// Drops the databases of other apps, which this app's members must not see.
     #[must_use]
     pub fn only(mut self, app: &AppName) -> Self {
         self.0.retain(|name, _| name.split_once('/').is_some_and(|(own, _)| own == app.as_str()));
@@ -81,8 +81,8 @@ impl Outcomes {
     }
 }
 
-/// Returns the databases that would lose no commit if a user promoted a copy now. Unless their host is known to have
-/// stopped them, it may be on the larger side of a partition, and commit without its standby.
+/// Returns the databases that would lose no commit if a user promoted a copy now. Unless a database's host is known to
+/// have stopped it, that host may be on the larger side of a partition, and commit without its standby.
 pub fn promised(
     view: &ClusterView<'_>,
     group: &Group,

@@ -36,7 +36,7 @@ pub(super) fn impacts(outage: &Outage<'_>) -> Vec<Impact> {
         .collect()
 }
 
-/// Returns the standby copies on the host that are all that is left of volumes on a failed one.
+/// Returns the standby copies on the host that are all that is left of volumes on a failed host.
 fn last_copies(outage: &Outage<'_>) -> impl Iterator<Item = Impact> {
     let Outage { view, host, revision, before, .. } = *outage;
     groups(revision).into_iter().filter_map(move |group| {
@@ -74,7 +74,7 @@ fn on_host(outage: &Outage<'_>) -> BTreeSet<String> {
             .filter(|(_, (_, at))| *at == host)
             .map(|(name, _)| name.clone()),
     );
-    // A plan also remembers deleted volumes, and those in memory.
+    // A plan also remembers deleted volumes, and in-memory volumes.
     names.retain(|name| {
         let is_in_memory = revision
             .volumes

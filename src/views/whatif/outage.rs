@@ -16,7 +16,7 @@ pub(super) struct Outage<'a> {
 }
 
 impl Outage<'_> {
-    /// The app's replicas on the host, including stopped ones.
+    /// The app's replicas on the host, including stopped replicas.
     pub(super) fn assignments(&self) -> impl Iterator<Item = &Assignment> {
         self.before.assignments.iter().filter(|one| one.host == *self.host && !one.outgoing)
     }

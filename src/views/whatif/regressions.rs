@@ -12,14 +12,14 @@ pub struct Regressions {
     protected: Option<BTreeSet<(bool, String)>>,
 }
 
-/// Tells a replica from its anonymous volumes.
+/// Distinguishes a replica from its anonymous volumes.
 fn key(impact: &Impact) -> (bool, String) {
     (impact.kind == ImpactKind::DataLoss, impact.subject.clone())
 }
 
 impl Regressions {
-    /// Returns a message for each app that has lost such protection. `is_reported` tells whether an alert for an app is
-    /// open, which a new sender continues.
+    /// Returns a message for each app that has lost its protection against a host failure. `is_reported` tells whether
+    /// an alert for an app is open, which a new sender continues.
     pub fn observe(
         &mut self,
         predictions: &[Prediction],

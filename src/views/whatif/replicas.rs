@@ -32,7 +32,7 @@ pub(super) fn impacts(outage: &Outage<'_>) -> BTreeMap<ReplicaId, Impact> {
     running.filter_map(|one| Some((one.replica.clone(), impact(one)?))).collect()
 }
 
-/// Returns the impact on a writer on a surviving host, which stops it if it loses the majority or its lease.
+/// Returns the impact on a writer on a surviving host, which stops the writer after losing the majority or its lease.
 fn fenced(outage: &Outage<'_>, one: &Assignment) -> Option<Impact> {
     let Outage { view, host, revision, before, .. } = *outage;
     let report =
@@ -150,7 +150,7 @@ fn lost_image(outage: &Outage<'_>, next: &Assignment) -> Option<String> {
     lost.map(|container| container.image.clone())
 }
 
-/// Names the services that keep running, but may not work without this one.
+/// Names the services that keep running, but may not work without this replica.
 fn dependents(outage: &Outage<'_>, replica: &ReplicaId) -> String {
     let all = outage
         .revision

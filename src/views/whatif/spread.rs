@@ -16,7 +16,7 @@ struct Part<'a> {
     name: String,
     host: &'a HostId,
     services: BTreeSet<ServiceName>,
-    /// Bytes in its standby copy, and its number of volumes and folders. The larger part should stay.
+    /// Bytes in the part's standby copy, and the number of its volumes and folders. The larger part should stay.
     weight: (u64, usize),
 }
 

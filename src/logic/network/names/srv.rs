@@ -39,7 +39,7 @@ pub(super) fn add_srv_records(
     all
 }
 
-/// Returns the ports on which its containers listen, according to the Compose file.
+/// Returns the ports on which a deployment's containers listen, according to the Compose file.
 fn ports(deployment: &Deployment) -> BTreeSet<(u16, Protocol)> {
     let published = deployment.ports.iter().map(|port| (port.target, port.protocol));
     let exposed = deployment.container.expose.iter().filter_map(|text| {

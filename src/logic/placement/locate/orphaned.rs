@@ -1,5 +1,5 @@
-//! Finds data that a change leaves behind: volumes and folders that are no longer mounted, and those of an app that was
-//! probably renamed.
+//! Finds data that a change leaves behind: volumes and folders that are no longer mounted, and the data of an app that
+//! was probably renamed.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use muster_model::{
     AppName, DataOrigin, HostId, LocalData, MountSource, SealedRevision, ServiceName, clean_path,
 };
 
-/// Returns the names to look for on hosts to detect such data.
+/// Returns the names to look for on hosts to detect data that is left behind.
 pub(super) fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<String> {
     let before = last_run(view, &revision.app).into_iter().flat_map(mounts);
     let before = before.map(|mount| key(&mount.data).to_owned());
@@ -93,7 +93,7 @@ fn hosts(finder: &Finder<'_>, data: &LocalData) -> BTreeSet<String> {
     filled.chain(last).map(|host| finder.name_of(host)).collect()
 }
 
-/// Returns a note for a new app if it is probably a renamed one with existing data.
+/// Returns a note for a new app if it is probably a renamed app with existing data.
 fn rename_note(finder: &Finder<'_>) -> Option<Note> {
     let (from, volumes) = similar_app(finder.input.view, finder.input.revision)?;
     volumes.into_iter().find_map(|(theirs, ours)| {
@@ -106,7 +106,7 @@ fn rename_note(finder: &Finder<'_>) -> Option<Note> {
 }
 
 /// Returns the only other app with the same services, and the volumes whose names differ just by the name of the app:
-/// the old and the new one. If several apps match, they are copies of one Compose file, and none is returned.
+/// the old volume and the new volume. If several apps match, they are copies of one Compose file, and none is returned.
 fn similar_app(
     view: &ClusterView<'_>,
     revision: &SealedRevision,

@@ -39,18 +39,18 @@ pub enum Note {
     LeftBehind {
         /// The volume or path.
         name: String,
-        /// Hosts that have it.
+        /// Hosts that have the data.
         hosts: BTreeSet<String>,
-        /// The volume that replaces it and starts empty, with its key in the Compose file.
+        /// The volume that replaces the data and starts empty, with its key in the Compose file.
         successor: Option<(String, Option<String>)>,
     },
-    /// Data of another app that was probably renamed to this one.
+    /// Data of another app that was probably renamed to this app.
     Renamed {
         /// The other app.
         from: AppName,
-        /// One of its volumes.
+        /// One of that app's volumes.
         volume: String,
-        /// Hosts that have it.
+        /// Hosts that have the data.
         hosts: BTreeSet<String>,
     },
 }
@@ -145,16 +145,16 @@ impl Note {
 pub enum LocateError {
     /// Several hosts have different versions of the data.
     Several {
-        /// Services that mount it.
+        /// Services that mount the data.
         services: Vec<ServiceName>,
         /// The volume or path.
         name: String,
-        /// Hosts that have it, and the last modification of each copy. The hint suggests the last one.
+        /// Hosts that have the data, and the last modification of each copy. The hint suggests the last copy.
         copies: Vec<(String, Option<WallSeconds>)>,
     },
     /// No host has an external volume.
     Missing {
-        /// Services that mount it.
+        /// Services that mount the data.
         services: Vec<ServiceName>,
         /// The volume.
         name: String,
@@ -163,27 +163,27 @@ pub enum LocateError {
     },
     /// No host has the path, and `up` is not run on a cluster host.
     Nowhere {
-        /// Services that mount it.
+        /// Services that mount the data.
         services: Vec<ServiceName>,
         /// The path.
         name: String,
     },
     /// Data that is required on one host is on different hosts.
     Apart {
-        /// Services that need it.
+        /// Services that need the data.
         services: Vec<ServiceName>,
         /// Name of a volume or path, and the hosts that have it.
         one: (String, BTreeSet<String>),
-        /// The other one.
+        /// Name of the other volume or path, and the hosts that have it.
         other: (String, BTreeSet<String>),
     },
     /// Placement constraints exclude the hosts that have the data.
     Excluded {
-        /// Services that mount it.
+        /// Services that mount the data.
         services: Vec<ServiceName>,
         /// The volume or path.
         name: String,
-        /// Hosts that have it.
+        /// Hosts that have the data.
         hosts: BTreeSet<String>,
     },
 }
@@ -244,7 +244,7 @@ impl fmt::Display for LocateError {
 }
 
 impl LocateError {
-    /// Returns the services that mount it.
+    /// Returns the services that mount the data.
     pub fn services(&self) -> &[ServiceName] {
         match self {
             Self::Several { services, .. }

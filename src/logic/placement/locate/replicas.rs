@@ -19,7 +19,7 @@ pub(super) fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
         }
         for index in 1..=count {
             let mut data = revision.replica_data(&deployment, index);
-            // The names of volumes that depend on the host are only known there.
+            // The names of volumes that depend on the host are only known on that host.
             data.retain(|data| data.begins != DataOrigin::InMemory && !is_of_any_host(&data.name));
             if !data.is_empty() {
                 let deployment = Cow::clone(&deployment);
@@ -33,11 +33,12 @@ pub(super) fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
 /// A replica with volumes and paths of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnData {
-    /// Its service, those that share its network, and those whose replicas with this number mount the same data.
+    /// The replica's service, the services that share its network, and the services whose replicas with this number
+    /// mount the same data.
     pub services: BTreeSet<ServiceName>,
     /// The replica.
     pub replica: ReplicaId,
-    /// All its own data.
+    /// All the replica's own data.
     pub data: BTreeSet<LocalData>,
 }
 

@@ -6,7 +6,7 @@ use muster_model::{DataCopy, Mount, Placement, VolumeSpec, WallSeconds};
 
 type Found = BTreeMap<HostId, DataCopies>;
 
-/// The host on which `up` is run, unless a case specifies another one.
+/// The host on which `up` is run, unless a case specifies another host.
 const LOCAL_HOST: usize = 1;
 
 /// Data on three hosts: `1:a 3:` means content `a` on host 1 and an empty folder on host 3. A host with `?` does not
@@ -45,7 +45,7 @@ fn run_locate(cluster: &Cluster, revision: &Revision, found: &Found) -> (Located
     run_locate_in(None, cluster, revision, Some(LOCAL_HOST), found)
 }
 
-/// The same for a project in `folder` on `origin_host`.
+/// Like `run_locate`, for a project in `folder` on `origin_host`.
 fn run_locate_in(
     folder: Option<&str>,
     cluster: &Cluster,
@@ -69,7 +69,7 @@ fn check(mount: &Mount, external: bool, cases: &[(&str, Option<usize>, &str)]) {
     check_from(None, mount, external, cases);
 }
 
-/// The same for a project in this folder.
+/// Like `check`, for a project in this folder.
 #[track_caller]
 fn check_from(
     folder: Option<&str>,

@@ -17,9 +17,9 @@ const SIMULATED_MAX: u32 = 100;
 /// One of the services to place together.
 #[derive(Debug, Clone, Copy)]
 pub struct Part<'a> {
-    /// One of its replicas.
+    /// One of the service's replicas.
     pub replica: &'a ReplicaId,
-    /// Its deployment.
+    /// The service's deployment.
     pub deployment: &'a Deployment,
     /// Desired number of replicas; 0 for a job, which has none until it runs.
     pub count: u32,

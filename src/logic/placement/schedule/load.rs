@@ -35,7 +35,7 @@ pub struct Load {
     hosts: BTreeMap<HostId, HostLoad>,
     /// Resources reserved on hosts for replicas that are not placed yet.
     promised: BTreeMap<ReplicaId, (HostId, Arc<Deployment>)>,
-    /// Deployments that cannot be placed together with those that share their data, by [`service_key`].
+    /// Deployments that cannot be placed together with the deployments that share their data, by [`service_key`].
     refused: BTreeMap<String, Refusal>,
     /// Every host whose load has changed, in order, for updating existing rankings.
     changes: Vec<HostId>,
@@ -46,7 +46,7 @@ pub struct Load {
 /// Why a deployment is not placed although a host may have enough resources for it alone.
 #[derive(Debug, Clone)]
 pub struct Refusal {
-    /// Whether updates of running replicas are blocked, too, because the new ones would start with empty data.
+    /// Whether updates of running replicas are blocked, too, because the new replicas would start with empty data.
     pub updates: bool,
     /// Why each host was rejected.
     pub rejections: Rejections,
@@ -173,7 +173,7 @@ impl Load {
         self.preferred.contains_key(&service_key(replica))
     }
 
-    /// Returns true if a deployment shuns a host or prefers others, by [`service_key`].
+    /// Returns true if a deployment shuns a host or prefers other hosts, by [`service_key`].
     pub(super) fn avoids(&self, key: &str, host: &HostId) -> bool {
         // There are usually none.
         !self.shunned.is_empty() && self.shunned.contains(&(key.to_owned(), host.clone()))

@@ -49,7 +49,7 @@ fn replicas_are_spread_and_each_keeps_its_volume() {
     let hosts: BTreeSet<&HostId> = first.values().map(|(host, _)| host).collect();
     assert_eq!((first.len(), hosts.len()), (3, 3), "{first:?}");
     assert!(first.values().all(|(host, volume)| host == volume), "{first:?}");
-    // An update replaces them in place, one after the other, and never runs two copies.
+    // An update replaces the replicas in place, one after the other, and never runs two copies.
     cluster.submit(app(2, &[("db", db("db:2"))]));
     let plan = cluster.plan().unwrap();
     assert!(plan.assignments.iter().all(|assignment| !assignment.outgoing), "{:?}", short(&plan));
@@ -161,7 +161,7 @@ fn capacity_is_reserved_on_the_volume_host() {
         one.container.resources.memory_reserved = 5 * GIB;
         one
     };
-    // It waits for another service. Meanwhile, nobody else may take the resources.
+    // `db` waits for another service. Meanwhile, nobody else may take the resources.
     let mut db = large(db("db:1"));
     db.depends_on.insert("setup".into(), dependency(Condition::Healthy));
     let services =

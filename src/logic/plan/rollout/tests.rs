@@ -58,7 +58,7 @@ fn row_31_never_healthy_spec_stays_rolled_back() {
     // Additional replicas get the spec that is running.
     let plan = cluster.deploy(web(3, 6, "b", UpdatePolicy::default()));
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (6, 0)));
-    // Another spec starts another update, but a rollback still restores the last healthy one.
+    // Another spec starts another update, but a rollback still restores the last healthy spec.
     cluster.submit(web(4, 6, "c", UpdatePolicy::default()));
     let plan = cluster.plan().unwrap();
     assert_eq!(stage(&plan), Some(Stage::Rolling));
@@ -257,7 +257,7 @@ fn rollback_revision_is_retained_while_needed() {
     }
     assert!(cluster.state.revision(&"shop".into(), &first).is_some());
     assert_eq!(count(&cluster.current(), &old), (5, 0));
-    // Afterwards, it is part of the history like any other.
+    // Afterwards, the revision is part of the history like any other.
     cluster.deploy(web(30, 4, "c", UpdatePolicy::default()));
     assert!(cluster.state.revision(&"shop".into(), &first).is_none());
 }

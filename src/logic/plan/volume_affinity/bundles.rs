@@ -1,5 +1,5 @@
-//! Keeps the data of an app on one host, where it can be copied at one moment. This is only a preference: constraints and
-//! capacity come first, and existing data never moves for it.
+//! Keeps the data of an app on one host, where it can be copied at one moment. This is only a preference: constraints
+//! and capacity come first, and existing data never moves for this preference.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ const GROUPS_MAX: usize = 32;
 /// Groups of services that go to the same host.
 struct Bundle<'m> {
     services: Vec<&'m ServiceName>,
-    /// The host of their existing data.
+    /// The host of the bundle's existing data.
     bound: Option<HostId>,
     /// The host that was chosen once a group had joined.
     chosen: Option<HostId>,
@@ -59,7 +59,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds services to a bundle if one host has room for all of them. Returns true if it did.
+    /// Adds services to a bundle if one host has room for all of them. Returns true if they were added.
     fn join<'m>(
         &mut self,
         bundle: &mut Bundle<'m>,

@@ -1,4 +1,4 @@
-//! Updates the pins of data whose host has changed, and sends its replicas after it.
+//! Updates the pins of data whose host has changed, and moves the replicas to the new host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +65,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Pins data that a revision moves, unless it has a location. Only the handover changes that.
+    /// Pins data that a revision moves, unless it has a location. Only the handover changes the location.
     fn pin_to_source(&mut self, data: String, from: &HostId, to: &HostId) {
         let host = if self.view.state.is_removed(from) { to } else { from };
         self.pins.entry(data).or_insert_with(|| host.clone());

@@ -156,7 +156,8 @@ fn unschedulable_update_keeps_running_replicas() {
 fn capacity_is_reserved_for_services_that_start_later() {
     let mut late = with_memory(3, &[volume("data")]);
     late.depends_on.insert("db".into(), dependency(Condition::Healthy));
-    // The cache comes first by name, but one host only has enough resources for the others if it goes elsewhere.
+    // The cache comes first by name, but one host only has enough resources for the other services if the cache goes
+    // elsewhere.
     let services =
         [("cache", with_memory(4, &[])), ("db", with_memory(4, &[volume("data")])), ("late", late)];
     for bound in [1, 2] {
@@ -217,7 +218,7 @@ fn non_local_data_does_not_pin_services() {
         assert_eq!(on.len(), 3, "{:?}", short(&plan));
     }
     assert!(plan.pins.is_empty());
-    // Its replicas move like others.
+    // The dead host's replicas move like others.
     cluster.kill(3);
     assert_eq!(cluster.settle().assignments.len(), 6);
     assert_eq!(hosts(&cluster), [host(1), host(2)].into());

@@ -21,7 +21,7 @@ const REASON_MAX: usize = 500;
 pub struct Setback {
     pub(super) takeover: u64,
     n_failures: u32,
-    /// Why the last one has failed.
+    /// Why the last attempt failed.
     pub reason: String,
 }
 
@@ -56,7 +56,8 @@ impl Failback {
         matches!(self.obstacle, None | Some(Obstacle::Busy | Obstacle::Moving(_)))
     }
 
-    /// Returns what to store about it. The history forgets a user's order, so that counts as the last attempt.
+    /// Returns what to store about the failback. The history forgets a user's order, so the order counts as the last
+    /// attempt.
     pub fn setback(&self) -> Option<Setback> {
         match (&self.obstacle, &self.setback) {
             (_, Some(setback)) if setback.is_final() => Some(setback.clone()),
@@ -65,14 +66,14 @@ impl Failback {
         }
     }
 
-    /// Returns its setback after one more failure.
+    /// Returns the setback after one more failure.
     pub fn failed(&self, reason: &str) -> Setback {
         let before = self.setback.as_ref().map_or(0, |setback| setback.n_failures);
         let reason = reason.chars().take(REASON_MAX).collect();
         Setback { takeover: self.takeover, n_failures: before.saturating_add(1), reason }
     }
 
-    /// Returns its setback after a user has intervened.
+    /// Returns the setback after a user has intervened.
     pub fn cancelled(&self) -> Setback {
         Setback { n_failures: ATTEMPTS_MAX, ..self.failed("a user has decided otherwise") }
     }

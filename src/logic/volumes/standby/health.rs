@@ -13,11 +13,11 @@ use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
 pub struct Overdue {
     /// The first of the volumes that are copied together.
     pub volume: String,
-    /// Names of the hosts that should have an up-to-date copy but do not. Empty if no host can keep one.
+    /// Names of the hosts that should have an up-to-date copy but do not. Empty if no host can keep a copy.
     pub hosts: Vec<String>,
     /// Age of the newest copy on these hosts in seconds, if they have any.
     pub age: Option<u64>,
-    /// Why their updates fail, if one of them says so.
+    /// Why updates of the copies fail, if one of their hosts reports a reason.
     pub cause: Option<String>,
 }
 
