@@ -10,7 +10,7 @@ use hickory_proto::rr::{DNSClass, LowerName, Name, RData, Record, RecordType};
 
 use crate::zone::{Entry, View, Zone};
 
-/// Maximum number of records in an answer. From a larger set, each `rotation` selects different ones. 1024 addresses
+/// Maximum number of records in an answer. From a larger set, each `rotation` selects different records. 1024 addresses
 /// take 16 kB over TCP.
 pub const ANSWER_RECORDS_MAX: usize = 1024;
 
@@ -63,8 +63,8 @@ pub enum Refusal {
     /// A class other than IN.
     #[error("only class IN is supported")]
     Class,
-    /// The name is in our zone, but the client has no view. It is refused instead of denied, because a client that is
-    /// newer than the zone would cache a negative answer.
+    /// The name is in our zone, but the client has no view. The query is refused instead of denied, because a client
+    /// that is newer than the zone would cache a negative answer.
     #[error("the client has no view")]
     NoView,
     /// The name is external, and the client is in an isolated network.
@@ -73,7 +73,7 @@ pub enum Refusal {
 }
 
 /// Answers the `question` of the client `asker` from `zone`. `rotation` determines the order of records: equal numbers
-/// give equal answers, and consecutive ones distribute evenly.
+/// give equal answers, and consecutive numbers distribute evenly.
 #[must_use]
 pub fn answer(zone: &Zone, asker: IpAddr, question: &Query, rotation: u64) -> Answer {
     if question.query_class != DNSClass::IN {

@@ -75,7 +75,7 @@ pub enum Problem {
     Name {
         /// The name.
         name: String,
-        /// What is wrong with it.
+        /// What is wrong with the name.
         reason: &'static str,
     },
     /// A TXT record is too long for a message.
@@ -83,7 +83,7 @@ pub enum Problem {
     Text {
         /// The record's name.
         name: String,
-        /// Its length in bytes.
+        /// The length in bytes.
         length: usize,
     },
     /// A client was assigned to two views. It keeps the first.
@@ -91,7 +91,7 @@ pub enum Problem {
     Asker {
         /// The client's address.
         asker: IpAddr,
-        /// The view it keeps.
+        /// The view that was assigned first, and stays in effect.
         first: ViewId,
         /// The view that was assigned later.
         second: ViewId,
@@ -186,7 +186,7 @@ impl Zone {
         self.upstreams.get(&asker.to_canonical())
     }
 
-    /// Returns all of these lists. One that several clients share is repeated.
+    /// Returns every client's list of resolvers. A list that several clients share is repeated.
     pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Arc<[SocketAddr]>> {
         self.upstreams.values()
     }
@@ -308,8 +308,8 @@ impl ZoneBuilder {
         self.view(view)
     }
 
-    /// Sets the resolvers for external names for the client at `address`, in this order, instead of those of the
-    /// server. An empty list has no effect.
+    /// Sets the resolvers for external names for the client at `address`, in this order, instead of the server's
+    /// resolvers. An empty list has no effect.
     pub fn upstreams(&mut self, address: IpAddr, upstreams: &[SocketAddr]) -> &mut Self {
         if !upstreams.is_empty() {
             self.zone.upstreams.insert(address.to_canonical(), upstreams.into());

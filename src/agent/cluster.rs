@@ -44,7 +44,7 @@ use muster_swarm::{Actor, Dependencies, Identity, Purpose, Store, TokenLimits, T
 
 /// Maximum time that other members get to respond after this host has joined or its agent has started.
 pub(super) const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Polling interval for that.
+/// Polling interval while waiting for a peer.
 pub(super) const PEER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Settings chosen by `init` or `join`, stored on disk.
@@ -52,7 +52,7 @@ pub(super) const PEER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct Settings {
     /// The host's name.
     pub(super) name: String,
-    /// Its address for other agents when it became a member.
+    /// The host's address for other agents when it became a member.
     pub(super) advertise: SocketAddr,
     /// Addresses and DNS names given with `--advertise`, each with a port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -71,7 +71,7 @@ pub(super) struct Settings {
     /// Labels for placement.
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,
-    /// Members known when it joined. Others are learned from them.
+    /// Members known when the host joined. Further members are learned from these.
     #[serde(default)]
     pub(super) members: Vec<(HostId, SocketAddr)>,
 }
@@ -88,9 +88,9 @@ impl Settings {
 pub(super) struct Cluster {
     /// Id of this host.
     pub(super) host: HostId,
-    /// Its identity when the agent started.
+    /// The host's identity when the agent started.
     pub(super) identity: Identity,
-    /// Renews and replaces its identity.
+    /// Renews and replaces the host's identity.
     pub(super) keys: Keys,
     pub(super) settings: Settings,
     /// The core, which has the cluster's state and makes all decisions.
@@ -177,7 +177,7 @@ impl Cluster {
         }
     }
 
-    /// Returns those of `ports` that are unavailable here, each with a description of the program that uses it. Ignores
+    /// Returns the `ports` that are unavailable here, each with a description of the program that uses it. Ignores
     /// containers that muster replaces.
     pub(super) fn ports_in_use(&self, ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
         let mut taken = muster_network::ports_taken(ports);
@@ -185,11 +185,11 @@ impl Cluster {
         taken
     }
 
-    /// Issues a token that is valid for `lifetime` and, if it is for hosts, for this many of them.
+    /// Issues a token that is valid for `lifetime`. A token for hosts also has a maximum number of uses.
     ///
     /// # Errors
     ///
-    /// If it cannot be written to disk.
+    /// If the token cannot be written to disk.
     pub(super) async fn create_token(
         &self,
         lifetime: Duration,

@@ -42,7 +42,7 @@ use muster_model::{AppName, Container, ContainerState, Hook, ProjectRole, Replic
 const FRAME_QUEUE_SIZE: usize = 4;
 /// Maximum time for which Docker and the cluster state disagree about a container that has just started.
 const CONTAINER_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Polling interval for that.
+/// Polling interval while waiting for a container.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval of keep-alive frames. Without them, a dead connection is not noticed while there is no input or output.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -159,7 +159,7 @@ impl Consoles for Agent {
     }
 }
 
-/// Refuses members for containers with access to their host.
+/// Denies members access to containers that can control their host.
 async fn authorize_exec(
     cluster: &Cluster,
     principal: &Principal,

@@ -37,7 +37,7 @@ use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, StoredName};
 
-/// Timeout for asking a host when it last checked its repositories. The status is useful without that.
+/// Timeout for asking a host when it last checked its repositories. The status is useful without that time.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts polling.
@@ -230,7 +230,8 @@ fn with_url(command: &str, url: &str, is_known: bool) -> String {
 }
 
 impl Agent {
-    /// Stores the settings of an app, or of a monorepo with the apps that it may take over. Also returns their name.
+    /// Stores the settings of an app, or of a monorepo with the apps that it may take over. Also returns the stored
+    /// name.
     async fn set_source(
         &self,
         principal: &Principal,

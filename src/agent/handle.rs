@@ -1,4 +1,4 @@
-//! The agent, with or without a cluster. Its functions are in the files that use it.
+//! The agent, with or without a cluster. Its methods are spread over the files of each feature.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -28,7 +28,7 @@ const INSPECTIONS_MAX: usize = 4;
 #[derive(Debug, Clone)]
 pub(crate) struct Agent {
     pub(super) config: AgentConfig,
-    /// Encrypts its state on disk. Set when it resumes.
+    /// Encrypts the agent's state on disk. Set when the agent resumes.
     pub(super) encryption: Arc<OnceLock<Encryption>>,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) storage: Storage,
@@ -40,11 +40,11 @@ pub(crate) struct Agent {
     pub(super) exec_limiter: Arc<ExecLimiter>,
     pub(super) inspect_permits: Arc<Semaphore>,
     pub(super) registry_cache: Arc<RegistryCache>,
-    /// Its state for apps that follow a Git branch.
+    /// The agent's state for apps that follow a Git branch.
     pub(super) git: Arc<PollerState>,
     /// Start time in seconds since 1970.
     pub(super) started: f64,
-    /// Its cluster, including one from which it was removed.
+    /// The agent's cluster, even after the host was removed from it.
     pub(super) cluster: watch::Sender<Option<Arc<Cluster>>>,
     /// Set when the agent has to restart, with the reason.
     pub(super) exit: watch::Sender<Option<ExitReason>>,

@@ -43,9 +43,9 @@ pub(super) struct ImageRequest {
     pub(super) reference: String,
     /// When to pull the image.
     pub(super) policy: PullPolicy,
-    /// Hosts that have it.
+    /// Hosts that have the image.
     pub(super) sources: Vec<(HostId, SocketAddr)>,
-    /// The cluster's login for its registry.
+    /// The cluster's login for the image's registry.
     pub(super) login: Option<RegistryLogin>,
 }
 
@@ -200,7 +200,7 @@ struct FetchContext<'t> {
     limit: &'t RateLimit,
 }
 
-/// Sorts hosts by their path: direct ones first, each kind by round-trip time.
+/// Sorts hosts by their path: direct paths first, each kind by round-trip time.
 fn nearest_first<'s>(
     sources: &'s [(HostId, SocketAddr)],
     paths: &BTreeMap<HostId, Path>,

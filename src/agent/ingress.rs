@@ -1,5 +1,5 @@
-//! The ingress of this host: a process of its own that serves the sites of all apps. `process` starts it and
-//! tells it what to serve; it outlives this agent.
+//! The ingress of this host: a process of its own that serves the sites of all apps. The ingress outlives this agent.
+//! `process` starts it and tells it what to serve.
 
 pub(crate) mod certificates;
 pub(crate) mod middlewares;
@@ -50,7 +50,7 @@ pub(super) struct DesiredConfig {
     sites: Option<Sites>,
     /// The hosts of the cluster, as clients.
     hosts: Vec<ClusterHost>,
-    /// A port for HTTP or HTTPS that an app publishes. Its own proxy serves all sites.
+    /// A port for HTTP or HTTPS that an app publishes. That app's own proxy serves all sites.
     occupied_port: Option<u16>,
     /// Certificates with their keys.
     certificates: Vec<KeyPair>,
@@ -160,7 +160,7 @@ impl Ingress {
         self.update(|wanted| wanted.challenges = challenges).await
     }
 
-    /// Changes what it serves, and waits until it does.
+    /// Changes what the ingress serves, and waits until the change is in effect.
     async fn update(&self, change: impl FnOnce(&mut DesiredConfig)) -> Result<(), String> {
         let mut number = 0;
         self.desired.send_modify(|wanted| {
@@ -330,7 +330,7 @@ async fn listen_for_requests(
         if let Err(error) = wait().await {
             tracing::trace!(%error, "no ingress runs");
         }
-        // It starts with the next change at the earliest.
+        // The ingress starts with the next change at the earliest.
         if applied.changed().await.is_err() {
             return;
         }

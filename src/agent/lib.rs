@@ -136,7 +136,7 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
 }
 
 async fn run_until_signal(config: AgentConfig, is_standalone: bool) -> Result<(), StartError> {
-    // Its memory contains keys and secrets, which a core dump would write to disk.
+    // The agent's memory contains keys and secrets, which a core dump would write to disk.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)
         .map_err(|error| StartError::CoreDumps(error.into()))?;
     // Install the handlers early, so that a signal during startup is not lost.

@@ -34,7 +34,7 @@ pub(super) enum StreamHeader {
     },
     /// Requests the content of a volume, for `muster_sync`.
     Volume {
-        /// Its name in Docker.
+        /// The volume's name in Docker.
         name: String,
         /// Whether this is the final copy, for which no container may be using the volume.
         last: bool,
@@ -72,14 +72,14 @@ pub(super) enum StreamHeader {
 pub(super) enum PauseStatus {
     /// The ids of the volumes. Comes first, unless the host is older.
     Ids(BTreeMap<String, u64>),
-    /// They are paused since this time.
+    /// The services are paused since this time.
     Since(WallSeconds),
-    /// They have continued, and nobody has written to the volumes before.
+    /// The services have resumed, and nothing wrote to the volumes during the pause.
     Over {
-        /// How long they were paused in milliseconds.
+        /// How long the services were paused in milliseconds.
         millis: u64,
     },
-    /// They could not be paused, or not until the end.
+    /// The services could not be paused, or not until the end.
     Failed(String),
 }
 
@@ -98,7 +98,7 @@ pub(super) struct RemoteExec {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ExecOperation {
-    /// Runs a command in its container.
+    /// Runs a command in the replica's container.
     Exec {
         /// The command.
         hook: Hook,
@@ -109,11 +109,11 @@ pub(super) enum ExecOperation {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         detach: bool,
     },
-    /// Attaches to its main process.
+    /// Attaches to the container's main process.
     Attach,
     /// Copies files.
     Copy(CopyStep),
-    /// Creates a volume of it with files of the user.
+    /// Creates one of the replica's volumes, and fills it with the user's files.
     Fill(FillVolume),
     /// Forwards connections.
     Forward {

@@ -282,7 +282,7 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
         });
     }
     let (supervisor, folder) = (&cluster.supervisor, &agent.config.data_dir);
-    // It starts by resuming all paused containers, which is only safe while no other host is copying.
+    // The task starts by resuming all paused containers, which is only safe while no other host is copying.
     supervisor.spawn_essential("standby copies", standby::task::run(Arc::clone(cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(cluster), folder.clone());
     supervisor.spawn_essential("log sinks", forwarding);

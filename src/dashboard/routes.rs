@@ -85,7 +85,7 @@ async fn add_security_headers(mut response: Response) -> Response {
     response
 }
 
-/// Refuses requests of other sites. They have no token, so this is a second line of defense.
+/// Refuses requests of other sites. Other sites have no token, so this is a second line of defense.
 async fn check_origin(request: Request, next: Next) -> Response {
     let headers = request.headers();
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -110,7 +110,7 @@ fn own_host<'r>(headers: &'r HeaderMap, uri: &'r Uri) -> Option<&'r str> {
     host.or(uri.authority().map(|host| host.as_str()))
 }
 
-/// Returns the address of the page. The provider only accepts those that are registered there.
+/// Returns the address of the page. The provider only accepts registered addresses.
 fn redirect_uri(headers: &HeaderMap, uri: &Uri) -> String {
     format!("https://{}/", own_host(headers, uri).unwrap_or_default())
 }

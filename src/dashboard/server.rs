@@ -41,7 +41,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Name of HTTP/2 in the handshake. It loads the page over one connection, and allows more than six open log streams.
+/// Name of HTTP/2 in the handshake. HTTP/2 loads the page over one connection, and allows more than six open log
+/// streams.
 const ALPN_H2: &[u8] = b"h2";
 /// Maximum number of concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 100;
@@ -65,7 +66,7 @@ impl Tls {
     ///
     /// # Errors
     ///
-    /// The reason why `default` cannot be used. It replaces any other that cannot.
+    /// The reason why `default` cannot be used. `default` replaces any other certificate that cannot be used.
     pub fn with_names(
         default: &KeyPair,
         named: &BTreeMap<String, KeyPair>,
@@ -177,7 +178,7 @@ async fn serve_connection(
     browser: Browser,
     tasks: TaskExecutor,
 ) {
-    // Without it, responses are only slower.
+    // Without this option, responses are only slower.
     let _ = stream.set_nodelay(true);
     let (is_http_2, stream): (bool, Box<dyn Duplex>) = match tls {
         None => (false, Box::new(stream)),

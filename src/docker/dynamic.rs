@@ -11,7 +11,7 @@ impl std::fmt::Debug for dyn Engine {
 }
 
 /// Declares a trait whose futures are `Send`, and in the module `boxed` its dyn-compatible counterpart. Provided
-/// methods are not part of the counterpart. Optional ones return an empty result by default.
+/// methods are not part of the counterpart. Optional methods return an empty result by default.
 macro_rules! engine_trait {
     (
         $(#[$trait_doc:meta])*

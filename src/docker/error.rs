@@ -31,7 +31,7 @@ pub enum EngineError {
         /// Error message of the registry or engine.
         detail: String,
     },
-    /// The registry requires a login for the image, or another one.
+    /// The registry requires a login for the image, or a different login.
     #[error("registry `{registry}` denied access to image `{reference}`")]
     Denied {
         /// The registry.

@@ -11,13 +11,13 @@ use muster_model::ImageVersion;
 pub struct ImageConfig {
     /// Build time in seconds since 1970, or 0.
     pub created: u64,
-    /// Digests of its uncompressed layers, lowest first.
+    /// Digests of the image's uncompressed layers, lowest first.
     pub layers: Vec<String>,
-    /// Its variables as `NAME=VALUE`.
+    /// The image's variables as `NAME=VALUE`.
     pub env: Vec<String>,
-    /// Its labels.
+    /// The image's labels.
     pub labels: BTreeMap<String, String>,
-    /// The commands that built it.
+    /// The commands that built the image.
     pub history: Vec<String>,
     /// Entrypoint, command and health check.
     pub(crate) commands: [Vec<String>; 3],
@@ -28,7 +28,7 @@ pub struct ImageConfig {
 }
 
 impl ImageConfig {
-    /// Reads an OCI image configuration. What it omits is empty.
+    /// Reads an OCI image configuration. Omitted fields are empty.
     pub fn from_json(image: &Value) -> Self {
         let config = &image["config"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -49,7 +49,7 @@ impl ImageConfig {
         }
     }
 
-    /// Returns its version. Hosts compare it, so the formula must never change.
+    /// Returns the image's version. Hosts compare versions, so the formula must never change.
     pub fn version(&self) -> ImageVersion {
         let Self { created, layers, env, labels, history: _, commands, texts, sets } = self;
         let [entrypoint, command, check] = commands;

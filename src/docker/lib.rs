@@ -70,8 +70,9 @@ engine_trait! {
         /// Returns every container with muster's labels, running or not.
         async fn containers(&self) -> Result<Vec<Container>, EngineError>;
 
-        /// Creates the network if it does not exist. An existing one with another subnet is recreated if it is unused;
-        /// otherwise, this is an error. One with other options is replaced, as by [`Engine::adapt_networks`].
+        /// Creates the network if it does not exist. An existing network with another subnet is recreated if it is
+        /// unused; otherwise, this is an error. A network with other options is replaced, as by
+        /// [`Engine::adapt_networks`].
         async fn ensure_network(&self, network: &CreateNetwork) -> Result<(), EngineError>;
 
         /// Replaces muster's networks that were created for an incompatible version of the engine, or that have
@@ -99,14 +100,14 @@ engine_trait! {
         /// Returns muster's volumes with their Docker name, app and key.
         async fn volumes(&self) -> Result<Vec<Labelled>, EngineError>;
 
-        /// Returns all volumes and the containers that mount them, sorted by name. Their sizes are slow to determine.
+        /// Returns all volumes and the containers that mount them, sorted by name. Sizes are slow to determine.
         async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, EngineError>;
 
-        /// Returns the names of the containers that mount a volume and are not stopped.
-        /// With an absolute path as the name, returns those that mount it or something in it.
+        /// Returns the names of the containers that mount a volume and are not stopped. With an absolute path as the
+        /// name, returns the containers that mount the path or something in it.
         async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError>;
 
-        /// Returns the names of the running containers that can write to a volume. Omits paused ones.
+        /// Returns the names of the running containers that can write to a volume. Omits paused containers.
         async fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError>;
 
         /// Returns the image with this reference if it exists on the host.
@@ -115,7 +116,8 @@ engine_trait! {
         /// Returns all references (`name:tag`) of all images on the host.
         async fn images(&self) -> Result<BTreeSet<String>, EngineError>;
 
-        /// Pulls an image from its registry. Without a login, uses that of `docker login` on this host, if any.
+        /// Pulls an image from its registry. Without a login, uses the credentials of `docker login` on this host, if
+        /// any.
         async fn pull(&self, reference: &str, login: Option<&RegistryLogin>) -> Result<(), EngineError>;
 
         /// Checks whether a registry accepts a login. If not, fails with status 401 or 403.
@@ -129,8 +131,8 @@ engine_trait! {
         /// `with_own_size`, it is the whole size.
         async fn local_images(&self, with_own_size: bool) -> Result<Vec<LocalImage>, EngineError>;
 
-        /// Removes a reference of an image, and the image with its last one. Fails if a container uses the image.
-        /// Succeeds if it does not exist.
+        /// Removes a reference of an image, and the image itself with its last reference. Fails if a container uses the
+        /// image. Succeeds if the reference does not exist.
         async fn remove_image(&self, name: &str) -> Result<(), EngineError>;
 
         /// Pushes an image to the registry of `target`, which becomes one of its references. For `login`, see
@@ -147,7 +149,7 @@ engine_trait! {
         /// Imports an image from another host. If layers are missing, some engines succeed without creating the image.
         async fn load_image(&self, tar: BoxStream<Bytes>) -> Result<(), EngineError>;
 
-        /// Creates, connects and starts a container, and returns its id. An existing one of the same replica and
+        /// Creates, connects and starts a container, and returns its id. An existing container of the same replica and
         /// generation is started instead.
         async fn run(&self, container: &CreateContainer) -> Result<String, EngineError>;
 
@@ -181,13 +183,13 @@ engine_trait! {
         /// Removes a container and its anonymous volumes, killing it if necessary. Succeeds if it does not exist.
         async fn remove(&self, id: &str) -> Result<(), EngineError>;
 
-        /// Runs a command in a running container and returns its exit code. If it exceeds its timeout, it is killed if
-        /// possible, and the result is [`EngineError::TimedOut`]. Only the last [`OUTPUT_MAX`] bytes of output are
-        /// kept.
+        /// Runs a command in a running container and returns its exit code. A command that exceeds its timeout is
+        /// killed if possible, and the result is [`EngineError::TimedOut`]. Only the last [`OUTPUT_MAX`] bytes of
+        /// output are kept.
         async fn exec(&self, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError>;
 
-        /// Runs an interactive command in a running container. If it cannot be started, it ends with the engine's exit
-        /// code, 126 or 127.
+        /// Runs an interactive command in a running container. A command that cannot be started ends with the engine's
+        /// exit code, 126 or 127.
         async fn open(&self, id: &str, program: &Program) -> Result<Console, EngineError>;
 
         /// Runs a command in a running container without waiting for it.
@@ -227,7 +229,7 @@ engine_trait! {
         fn save_image(&self, reference: &str) -> BoxStream<Result<Bytes, EngineError>>;
 
         /// Builds an image from a context folder packed as tar. The stream ends with an error if the build fails. Uses
-        /// `logins` for base images, and those of `docker login` on this host.
+        /// `logins` for base images, and the logins of `docker login` on this host.
         fn build_image(&self, build: BuildImage, logins: Vec<RegistryLogin>, context: BoxStream<Bytes>)
             -> BoxStream<Result<BuildEvent, EngineError>>;
 
@@ -249,7 +251,7 @@ engine_trait! {
         /// Waits until any image, volume or network changes. Returns false at once if the engine has no such events.
         async fn await_object_change(&self) -> Result<bool, EngineError>;
 
-        /// Returns how it connects to registries.
+        /// Returns how the engine connects to registries.
         async fn registries(&self) -> Result<Registries, EngineError>;
 
         /// Returns the bytes of the build cache that no build is using. Images may share some of them.
@@ -275,13 +277,13 @@ pub struct ImageInfo {
     pub id: String,
     /// Platform such as `linux/amd64`.
     pub platform: String,
-    /// Paths that it declares as volumes.
+    /// Paths that the image declares as volumes.
     pub volumes: BTreeSet<String>,
 }
 
 /// An opened image, ready for export.
 pub struct ImageExport {
-    /// Its platform and layers.
+    /// The image's platform and layers.
     pub outline: ImageOutline,
     /// Starts the export.
     pub save: SaveLayers,
@@ -294,7 +296,7 @@ pub type SaveLayers =
 /// An image in a registry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RegistryImage {
-    /// Digest of its manifest, or of the index for several platforms.
+    /// Digest of the image's manifest, or of the index for several platforms.
     pub digest: String,
     /// Available platforms. Empty if the registry does not list them.
     pub platforms: BTreeSet<String>,
@@ -305,7 +307,7 @@ pub struct RegistryImage {
 pub struct CreateContainer {
     /// Name in Docker, which no other container has.
     pub name: String,
-    /// Another name that it gets instead if it is free.
+    /// A name that the container gets instead, if that name is free.
     pub usual_name: Option<String>,
     /// The Replica.
     pub replica: ReplicaId,
@@ -323,7 +325,7 @@ pub struct CreateContainer {
     pub volumes: BTreeMap<String, String>,
     /// Docker networks to connect, in this order. If empty, `spec.network_mode` applies.
     pub networks: Vec<String>,
-    /// Name or id of the container whose network it shares, in which case it has no networks of its own.
+    /// Name or id of the container whose network the new container shares, in which case it has no networks of its own.
     pub joins: Option<String>,
     /// DNS server, if the spec names none.
     pub resolver: Option<Ipv4Addr>,
@@ -352,7 +354,7 @@ pub struct LogOptions {
 /// line, or part of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogChunk {
-    /// Whether it is from standard error.
+    /// Whether the chunk is from standard error.
     pub stderr: bool,
     /// Timestamp such as `2026-12-22T19:48:30.123456789Z`; empty unless requested.
     pub time: String,

@@ -12,25 +12,26 @@ use muster_model::{NetworkSpec, VolumeSpec};
 pub struct Labelled {
     /// Name in Docker.
     pub name: String,
-    /// The app it belongs to.
+    /// The app the object belongs to.
     pub app: String,
-    /// Its key in the Compose file.
+    /// The object's key in the Compose file.
     pub key: String,
 }
 
 /// A volume on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VolumeInfo {
-    /// Its driver.
+    /// The volume's driver.
     pub driver: String,
     /// Options of the driver.
     pub options: BTreeMap<String, String>,
-    /// Path of its data on this host; empty if the driver does not provide one.
+    /// Path of the volume's data on this host; empty if the driver does not provide one.
     pub folder: PathBuf,
 }
 
 impl VolumeInfo {
-    /// Returns its folder if the files are always there. With options, it is only mounted while a container uses it.
+    /// Returns the volume's folder if the files are always there. A volume with options is only mounted while a
+    /// container uses it.
     pub fn plain_folder(self) -> Option<PathBuf> {
         let is_plain = self.driver == "local" && self.options.is_empty();
         Some(self.folder).filter(|folder| is_plain && folder.is_absolute())
@@ -50,7 +51,7 @@ pub struct CreateNetwork {
     pub subnet: Ipv4Net,
     /// Name of the Linux bridge, at most 15 bytes.
     pub bridge: String,
-    /// Whether it may exist beside a network of Docker Compose with the same name.
+    /// Whether the network may exist beside a network of Docker Compose with the same name.
     pub beside: bool,
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn shown<'e>(
     let for_caddy = labels.any(|value| value.contains("{{") && value.contains("upstreams"));
     let is_ready = is_running(entry) && matches!(entry.health, Health::None | Health::Healthy);
     let networks = match entry.networks.get(HOST_NETWORK) {
-        // Both ignore the health. The replica stays listed, because its labels may protect paths of other services.
+        // Both proxies ignore the health. The replica stays listed, because its labels may protect paths of other
+        // services.
         _ if !is_ready && (for_nginx || for_caddy) => {
             let names = entry.networks.keys().filter(|name| *name != HOST_NETWORK);
             names.map(|name| (name.clone(), None)).collect()

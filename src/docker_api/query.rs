@@ -29,11 +29,11 @@ pub(crate) fn is_name(text: &str) -> bool {
 /// The parameters of a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Query {
-    /// Such as `/v1.41`, or empty.
+    /// The API version, such as `/v1.41`, or empty.
     pub(crate) version: String,
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) filters: BTreeMap<String, Vec<String>>,
-    /// The values of the filter `name`, compiled. Invalid ones match nothing, as in Docker.
+    /// The values of the filter `name`, compiled. Invalid patterns match nothing, as in Docker.
     patterns: BTreeMap<String, Regex>,
 }
 

@@ -215,7 +215,7 @@ impl Reader {
     ) -> Result<Response, Error> {
         let (container, engine) = self.find(name, &query).await?;
         if self.is_read_only() {
-            // They may contain environment values.
+            // The details may contain environment values.
             query.parameters.remove("details");
         }
         let target = query.target(&format!("/containers/{}/{kind}", text(&container["Id"])));
@@ -312,7 +312,7 @@ impl Reader {
         let is_read_only = self.is_read_only();
         Ok(events
             .filter(move |event| {
-                // These contain the command line, which may have a password.
+                // Exec events contain the command line, which may have a password.
                 let is_private = is_read_only && text(&event["Action"]).starts_with("exec_");
                 ready(!is_private && !is_replica(&event["Actor"]["Attributes"]))
             })

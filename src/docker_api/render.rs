@@ -176,8 +176,8 @@ pub(crate) fn network(name: &str) -> Value {
     })
 }
 
-/// Returns an inspected container as other projects see it: without the labels of its image, and with only these of its
-/// own. The labels of muster stay.
+/// Returns an inspected container as other projects see it: without the labels of its image, and with only `labels` of
+/// its own. The labels of muster stay.
 pub(crate) fn with_labels(all: &Value, labels: &BTreeMap<String, String>) -> Value {
     let mut all = all.clone();
     let config = &mut all["Config"];
@@ -194,7 +194,8 @@ pub(crate) fn with_labels(all: &Value, labels: &BTreeMap<String, String>) -> Val
     all
 }
 
-/// Returns a replica that is not in the catalog. A member may have chosen its labels, so it has none for proxies.
+/// Returns a replica that is not in the catalog. A member may have chosen its labels, so labels for proxies are left
+/// out.
 pub(crate) fn unlisted(all: &Value) -> Value {
     let labels = all["Config"]["Labels"].as_object().into_iter().flatten();
     let compose = labels.filter(|(key, _)| key.starts_with("com.docker.compose."));

@@ -17,7 +17,7 @@ use muster_model::catalog::{Catalog, EngineLocation, Entry};
 
 /// Number of events to keep for `since`, and for slow readers.
 const EVENTS_MAX: usize = 1024;
-/// How long a change waits for the details of new containers. Later ones arrive with the next update.
+/// How long a change waits for the details of new containers. Later details arrive with the next update.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(400);
 /// Number of containers to inspect at once.
 const INSPECTIONS_MAX: usize = 16;
@@ -25,7 +25,7 @@ const INSPECTIONS_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) entry: Entry,
-    /// As `docker inspect` shows it.
+    /// The replica as `docker inspect` shows it.
     pub(crate) json: Value,
     /// What the sockets of other projects show instead, if members control it.
     public: Option<Arc<Self>>,
@@ -48,7 +48,7 @@ impl Replica {
         Self { entry: entry.clone(), json, public, has_details, gateways }
     }
 
-    /// Returns it as the sockets of other projects show it.
+    /// Returns the replica as the sockets of other projects show it.
     pub(crate) fn public(self: &Arc<Self>) -> Arc<Self> {
         Arc::clone(self.public.as_ref().unwrap_or(self))
     }
@@ -95,7 +95,7 @@ impl Store {
         self.lock().replicas.clone()
     }
 
-    /// Returns the past events, and a receiver for all later ones.
+    /// Returns the past events, and a receiver for all later events.
     pub(crate) fn subscribe(&self) -> (VecDeque<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
         let state = self.lock();
         (state.history.clone(), self.events.subscribe())

@@ -19,7 +19,7 @@ pub fn judge_versions(hosts: &[HostSummary]) -> Finding {
     Finding::warning("versions", found, "run `muster cluster upgrade`")
 }
 
-/// Reports the version of the command line, with a warning if there are agents and none of them has it.
+/// Reports the version of the command line, with a warning if there are agents and none of them has that version.
 pub fn check_client(own: &Version, agents: &[Version]) -> Finding {
     let found = format!("this command line is muster {own}");
     if agents.is_empty() || agents.iter().any(|agent| !agent.differs_from(own)) {

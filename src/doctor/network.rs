@@ -7,7 +7,7 @@ use muster_api::{
 };
 use muster_model::Overlay;
 
-/// Smallest acceptable MTU in bytes, as RFC 8200 requires for IPv6. Smaller ones are rare and slow.
+/// Smallest acceptable MTU in bytes, as RFC 8200 requires for IPv6. Smaller values are rare and slow.
 const MTU_MIN: u16 = 1_280;
 /// MTU of Ethernet, which containers use.
 const MTU_ETHERNET: u16 = 1_500;
@@ -172,7 +172,7 @@ fn check_mtu(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Fin
     })
 }
 
-/// Evaluates how a resolver answers. `host` is the host's name, or `None` for this one.
+/// Evaluates how a resolver answers. `host` is the host's name, or `None` for this host.
 pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Finding> {
     let ResolverReport { address, cluster, outside } = report;
     let suffix = host.map(|host| format!(" of `{host}`")).unwrap_or_default();

@@ -23,7 +23,7 @@ pub fn repository_id(settings: &GitRequest, branch: &str) -> Option<String> {
         .then(|| sha256_hex(format!("{place}\n{branch}").as_bytes())[..12].to_owned())
 }
 
-/// Returns the folders of an app, and of those that follow the repository with this id.
+/// Returns the folders of an app, and of the apps that follow the repository with this id.
 pub fn known(
     state: &State,
     app: Option<&AppName>,
@@ -45,7 +45,7 @@ pub fn unrecorded(state: &State, followed: &TrackedApp) -> Option<String> {
     has_folders.then(|| deployed.commit.clone())
 }
 
-/// Returns the commit that has changed files that its containers did not get, and their folders.
+/// Returns the commit that changed files which the app's containers did not get, and the folders of these files.
 pub fn outdated(followed: &TrackedApp) -> Option<(&str, Vec<&str>)> {
     let folders = followed.status.deployed.as_ref()?.folders.iter().flatten();
     let places = folders.filter(|(_, folder)| folder.is_outdated());

@@ -1,5 +1,5 @@
-//! Decides which folder of a monorepo is which app. A folder never displaces another one, and never takes over an app
-//! that somebody else runs.
+//! Decides which folder of a monorepo is which app. A folder never displaces another folder, and never takes over an
+//! app that somebody else runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,19 +14,19 @@ use muster_model::{AppName, Intent, SharedNetworks, start_order};
 
 /// Maximum number of folders. Their listing has to fit into one stored object.
 const FOLDERS_MAX: usize = 150;
-/// Maximum size of the texts of all problems in bytes, for the same reason.
+/// Maximum size of the texts of all problems in bytes, so that the listing fits into one stored object.
 const PROBLEMS_BYTES_MAX: usize = 12_000;
 
 /// A folder that could be loaded.
 #[derive(Debug, Clone)]
 pub struct Inspected {
-    /// The name of its project.
+    /// The name of the project.
     pub app: AppName,
     /// See [`muster_api::CheckoutResult::digest`].
     pub digest: String,
-    /// Its networks.
+    /// The project's networks.
     pub networks: SharedNetworks,
-    /// Whether it mounts data outside of its folder.
+    /// Whether the project mounts data outside of its folder.
     pub shares_folders: bool,
 }
 
@@ -143,7 +143,7 @@ fn set_stages(
     for (stage, indexes) in start_order(&networks).into_iter().enumerate() {
         indexes.into_iter().for_each(|index| order[index].0 = stage);
     }
-    // Those that share data go first and one by one, so that the others find its volume and host.
+    // Apps that share data go first and one by one, so that later apps find the data's volume and host.
     for (index, name) in folders.keys().enumerate() {
         let shares = found[name].as_ref().is_ok_and(|it| it.shares_folders);
         order[index].1 = if shares { index } else { usize::MAX };

@@ -12,7 +12,7 @@ use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest, RepositoryFolders};
 use muster_logic::state::State;
 use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
-/// Suffix of [`Part::ConfinedSource`], no longer than the others.
+/// Suffix of [`Part::ConfinedSource`], no longer than the other suffixes.
 const CONFINED_SUFFIX: &str = ".jail";
 /// End of the names of monorepos.
 const MONOREPO_SUFFIX: &str = ".all";
@@ -22,7 +22,8 @@ const MONOREPO_SUFFIX: &str = ".all";
 pub enum Part {
     /// A [`Source`].
     Source,
-    /// Instead of `Source`. Older versions do not look for it, so they cannot run it with their own rights.
+    /// Replaces `Source` for a confined source. Older versions do not look for this part, so they cannot run the source
+    /// with their own rights.
     ConfinedSource,
     /// The [`Requests`].
     Requests,
@@ -50,12 +51,12 @@ impl Part {
     }
 }
 
-/// The settings, written by operators, or if they are confined also by admins.
+/// The settings. Written by operators, and for a confined source also by admins.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Source {
-    /// Number of the request that set them.
+    /// Number of the request that set the settings.
     pub number: u64,
-    /// The host that received that request. It polls until another one takes over.
+    /// The host that received the request. This host polls until another host takes over.
     pub host: HostId,
     /// The branch to follow.
     pub branch: String,
@@ -101,7 +102,7 @@ pub struct Approval {
     pub commit: String,
     /// `None` for a user of a host's socket.
     pub by: Option<String>,
-    /// Whether it approves the data changes of a commit that failed with [`Failure::needs_approval`].
+    /// Whether the approval covers the data changes of a commit that failed with [`Failure::needs_approval`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirms_data: bool,
 }
@@ -110,7 +111,7 @@ pub struct Approval {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// [`Source::number`] of the settings that it refers to.
+    /// [`Source::number`] of the settings that the status refers to.
     pub source: u64,
     /// The polling host.
     pub host: Option<HostId>,
@@ -124,7 +125,7 @@ pub struct Status {
     pub is_busy: bool,
     /// The last commit that was submitted.
     pub deployed: Option<Deployed>,
-    /// The commit that ran before it.
+    /// The commit that ran before `deployed`.
     pub previous: Option<Deployed>,
     /// Warnings and notes about the Compose file of `deployed`.
     pub notes: Vec<String>,
@@ -141,7 +142,7 @@ pub struct Status {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Listing {
-    /// The commit that it describes. `None` after the settings have changed.
+    /// The commit that the listing describes. `None` after the settings have changed.
     pub commit: Option<String>,
     /// The folders that are apps, by name.
     pub folders: BTreeMap<String, Folder>,
@@ -169,11 +170,11 @@ pub struct Folder {
 pub struct Deployed {
     /// Id of the commit.
     pub commit: String,
-    /// First line of its message.
+    /// First line of the commit's message.
     pub subject: String,
     /// See [`Source::project_hash`].
     pub project: String,
-    /// The revision that it became.
+    /// The revision that the commit became.
     pub revision: RevisionId,
     /// The sequence number of that revision.
     pub sequence: u64,
@@ -197,9 +198,9 @@ pub struct Deployed {
 pub struct Pending {
     /// Id of the commit.
     pub commit: String,
-    /// First line of its message.
+    /// First line of the commit's message.
     pub subject: String,
-    /// What it would change.
+    /// What the commit would change.
     pub plan: GitPlan,
 }
 
@@ -210,7 +211,7 @@ pub struct Failure {
     pub commit: String,
     /// The error with its hint.
     pub reason: String,
-    /// Whether it only failed because it would hide or endanger data.
+    /// Whether the commit only failed because it would hide or endanger data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_approval: bool,
 }
@@ -220,11 +221,11 @@ pub struct Failure {
 pub struct TrackedApp {
     /// The app.
     pub app: AppName,
-    /// Its settings.
+    /// The app's settings.
     pub source: Source,
-    /// Its requests.
+    /// The app's requests.
     pub requests: Requests,
-    /// Its results.
+    /// The app's results.
     pub status: Status,
 }
 
@@ -281,7 +282,7 @@ pub(crate) fn read_object<T: DeserializeOwned>(state: &State, name: &StoredName)
 }
 
 fn read(state: &State, app: AppName) -> Option<TrackedApp> {
-    // There are two if an older host has written one.
+    // There are two sources if an older host has written one of them.
     let sources = [Part::Source, Part::ConfinedSource].into_iter();
     let source: Source = sources
         .filter_map(|part| part.read(state, &app))
@@ -317,7 +318,7 @@ impl Polled {
             || self.parts().any(|part| part.status.failure.is_some())
     }
 
-    /// Returns the apps. Those of a monorepo get what only it records.
+    /// Returns the apps. The apps of a monorepo also get what only the monorepo records.
     pub fn into_apps(self) -> Vec<TrackedApp> {
         if !self.tracked.is_monorepo() {
             return vec![self.tracked];
@@ -342,7 +343,7 @@ pub fn monorepo_name(settings: &GitRequest) -> AppName {
     AppName::new(format!("{}{MONOREPO_SUFFIX}", &hash[..16]))
 }
 
-/// Returns the apps with a source of their own, then the monorepos. Each app belongs to the first that has it.
+/// Returns the apps with a source of their own, then the monorepos. Each app belongs to the first entry that lists it.
 pub fn polled(state: &State) -> Vec<Polled> {
     let names = state.stored().filter(|(name, _)| name.kind == StoredKind::Git);
     let names: BTreeSet<&str> = names

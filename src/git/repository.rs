@@ -61,7 +61,8 @@ pub struct Repository<'s> {
     pinned: Option<Server>,
     /// The certificate of the cluster's CA for sites.
     authority: Option<String>,
-    /// That and the system's, once Git has rejected a certificate. Until then, Git's own settings apply.
+    /// That certificate and the system's certificates, once Git has rejected a certificate. Until then, Git's own
+    /// settings apply.
     trusted: OnceLock<MemoryFile>,
 }
 
@@ -98,7 +99,7 @@ impl<'s> Repository<'s> {
         Self { authority, ..self }
     }
 
-    /// Returns the settings that it was opened with.
+    /// Returns the settings that the repository was opened with.
     pub fn settings(&self) -> &'s GitRequest {
         self.settings
     }
@@ -129,7 +130,7 @@ impl<'s> Repository<'s> {
         }
     }
 
-    /// Downloads a commit of a branch and its submodules into an empty folder. Returns its subject.
+    /// Downloads a commit of a branch and its submodules into an empty folder. Returns the commit's subject.
     ///
     /// # Errors
     ///
@@ -164,7 +165,7 @@ impl<'s> Repository<'s> {
             false => git(&checkout).await?,
         };
         if fs::symlink_metadata(folder.join(".gitmodules")).is_ok() {
-            // Their URLs come from the commit, and the host would request them.
+            // The URLs of submodules come from the commit, and the host would request them.
             if self.settings.confined {
                 return Err(ApiError::user("a confined source cannot have submodules")
                     .hint("commit their files instead, for example with `git subtree`"));

@@ -55,8 +55,8 @@ impl Server {
         Ok(Self { host, port, addresses })
     }
 
-    /// Checks that the Git with this output of `--version` follows [`Self::curl_setting`]. Only plain HTTP needs that:
-    /// no other server has a certificate for the name.
+    /// Checks that the Git with this output of `--version` follows [`Self::curl_setting`]. Only plain HTTP needs this
+    /// check: no other server has a certificate for the name.
     pub(crate) fn check_pinning(&self, version: &str) -> Result<(), ApiError> {
         let number = version.split_whitespace().nth(2).unwrap_or_default();
         let parts = Vec::from_iter(number.split('.').map_while(|part| part.parse::<u32>().ok()));

@@ -10,13 +10,13 @@ use muster_logic::membership::coordinator::weight;
 use muster_model::{AppName, HostId, Liveness, RevisionId};
 
 /// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
-/// older version never try, so the others cannot wait for them.
+/// older version never try, so the other hosts cannot wait for them.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 /// Number of other hosts that soon try a repository that the polling host cannot read. More could trigger a rate limit.
 const FALLBACK_HOSTS: u32 = 2;
-/// Delay between the first attempts of those hosts. The polling host tries twice more before.
+/// Delay between the first attempts of the fallback hosts. The polling host tries twice more in the meantime.
 const FALLBACK_DELAY: Duration = Duration::from_secs(20);
-/// The same for all further hosts, which matter if those have no Git.
+/// Like `FALLBACK_DELAY`, for all further hosts. They matter if the fallback hosts have no Git.
 const LAST_RESORT_DELAY: Duration = Duration::from_secs(2 * 60);
 /// First pause after a repository could not be read.
 const POLL_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub(crate) fn deployed(followed: &TrackedApp) -> Option<&str> {
     (deployed.project == followed.source.project_hash()).then_some(commit.as_str())
 }
 
-/// Marks a commit as deployed if it has the digest of the one that is. Manual changes and rollbacks then stay.
+/// Marks a commit as deployed if it has the same digest as the deployed commit. Manual changes and rollbacks then stay.
 pub fn skip_if_unchanged(followed: &mut TrackedApp, commit: &str, digest: Option<&str>) {
     let Some(deployed) = &mut followed.status.deployed else { return };
     if digest == Some(deployed.digest.as_str()) {

@@ -26,7 +26,7 @@ pub enum ControlCommand {
     /// Accept connections on the two sockets that come with it, for HTTP and for HTTPS.
     Listen,
     /// Stop accepting connections, and return the two sockets. Open connections go on, and the process ends after the
-    /// last one.
+    /// last connection.
     HandOver,
     /// Serve these routes, and no others.
     Serve(Sites),
@@ -47,9 +47,9 @@ pub enum ControlCommand {
 /// The addresses from which a host and its containers connect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHost {
-    /// Its subnet of the pool.
+    /// The host's subnet of the pool.
     pub subnet: Ipv4Net,
-    /// Its own addresses, which also hide its containers from other hosts.
+    /// The host's own addresses, which also hide its containers from other hosts.
     pub addresses: BTreeSet<IpAddr>,
 }
 
@@ -59,7 +59,7 @@ pub struct ClusterHost {
 pub enum ControlResponse {
     /// The order was carried out.
     Done,
-    /// It was carried out except for the parts with these problems.
+    /// The command was carried out except for the parts with these problems.
     Partly(Vec<String>),
     /// The counters.
     Report(Report),

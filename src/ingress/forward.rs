@@ -25,7 +25,7 @@ use crate::worker::Worker;
 
 /// How long a request waits for a replica of a service that runs.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a service that has to start first.
+/// How long a request waits for a service that has to start first.
 const COLD_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which a browser gets a page that reloads automatically.
 const WAIT_PAGE_DELAY: Duration = Duration::from_secs(10);
@@ -136,7 +136,7 @@ pub(crate) async fn forward(
                 let needs_cookie = sticky_cookie.is_some() && chosen != Some(replica);
                 return Ok(UpstreamResponse { response, replica, active, needs_cookie });
             }
-            // It was not sent.
+            // The request was not sent.
             Err((_, Some(unsent))) => request = unsent,
             Err((Some(status), None)) => return Err(Failure::Status(status)),
             Err((None, None)) => {

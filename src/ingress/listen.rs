@@ -30,13 +30,14 @@ use crate::tunnel::copy_bidirectional;
 use crate::worker::{Shared, Worker};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time until a client has sent the head of a request, also of the next one on the same connection.
+/// Maximum time until a client has sent the head of a request, also of the next request on the same connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the head of a request.
 const HEAD_MAX: usize = 64 << 10;
 /// Interval between checks whether an idle client still exists.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// How much a client may send over HTTP/2 before a replica has taken it, for each request and for all of them.
+/// How much a client may send over HTTP/2 before a replica has taken it, for each request and for all requests
+/// together.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 /// Maximum number of requests at the same time on a connection.
@@ -179,7 +180,7 @@ where
     until_closed(connection, &shared, http2::Connection::graceful_shutdown).await
 }
 
-/// Serves a connection until it ends. If another process takes over, it ends after its last request.
+/// Serves a connection until it ends. If another process takes over, the connection ends after its last request.
 async fn until_closed<C>(
     connection: C,
     shared: &Shared,

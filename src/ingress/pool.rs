@@ -1,4 +1,4 @@
-//! Connections of a worker to replicas. Those that are idle are used again.
+//! Connections of a worker to replicas. Idle connections are reused.
 
 mod http2;
 
@@ -29,8 +29,8 @@ use crate::request_body::RequestBody;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// How long a replica that did not accept a connection is the last choice.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
-/// How long a connection may have been idle. Servers close idle ones at any time; a request that cannot be repeated
-/// only uses a connection that was in use a moment ago.
+/// How long a connection may have been idle. Servers close idle connections at any time; a request that cannot be
+/// repeated only uses a connection that was in use a moment ago.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const NO_RETRY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The kernel checks idle connections, so that a request does not wait for a dead host. An agent that restarts may
@@ -40,7 +40,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PROBES: u32 = 5;
 /// Time after which an HTTP/2 connection to a silent host ends. Unlike the probes, it also covers data in flight.
 const HTTP2_SILENCE_MAX_MS: u32 = 30_000;
-/// The same for WebSockets, which cannot be repeated.
+/// Keep-alive settings for WebSockets, which cannot be repeated.
 const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -70,7 +70,7 @@ pub(crate) struct Pool {
     /// The replica that got the last request over HTTP/2.
     last_http2: Cell<Option<SocketAddr>>,
     tls: Arc<rustls::ClientConfig>,
-    /// The same settings, which ask for HTTP/2.
+    /// Like `tls`, but asks for HTTP/2.
     http2_tls: Arc<rustls::ClientConfig>,
 }
 
@@ -261,7 +261,7 @@ impl Pool {
     }
 
     /// Closes idle connections that are old or lead to replicas that no longer serve, and tells requests that wait for
-    /// these.
+    /// such replicas.
     pub(crate) fn prune(&self, serving: &BTreeSet<SocketAddr>) {
         let is_used = |address: &SocketAddr, replica: &mut Rc<Replica>| {
             let mut idle = replica.idle.borrow_mut();

@@ -17,13 +17,14 @@ const V2_FIXED: usize = 16;
 /// The addresses of a header that names nobody. The proxy's own address might open a site.
 const UNKNOWN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// Consumes the header if a connection starts with one. Returns the visitor's address, and the one that it connected to.
+/// Consumes the header if a connection starts with one. Returns the visitor's address, and the address that the visitor
+/// connected to.
 ///
 /// # Errors
 ///
 /// If the header is invalid or incomplete.
 pub(crate) async fn read(stream: &mut TcpStream) -> io::Result<Option<(SocketAddr, SocketAddr)>> {
-    // Senders must write the header at once. One that is split within these bytes fails as an invalid request.
+    // Senders must write the header at once. A header that is split within these bytes fails as an invalid request.
     let mut start = [0; 5];
     let n = stream.peek(&mut start).await?;
     match &start[..n] {

@@ -202,7 +202,7 @@ fn challenge(worker: &Worker, parts: &Parts, host: &str, is_secure: bool) -> Opt
     worker.shared.challenge_response(host, token)
 }
 
-/// Returns the response of a replica with its number, or that of the ingress if there is none.
+/// Returns the response of a replica with its number, or the ingress's own response if no replica answers.
 async fn respond(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
@@ -275,7 +275,7 @@ struct Tunnel {
 }
 
 impl Tunnel {
-    /// Passes data until one of them leaves. Then the request is over.
+    /// Passes data until either side disconnects. Then the request is over.
     async fn run(self, _entry: Box<Entry>) {
         if let (Ok(client), Ok(upstream)) = tokio::join!(self.client, self.upstream) {
             // A broken connection is the usual end of a WebSocket.

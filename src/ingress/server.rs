@@ -28,7 +28,7 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 ///
-/// The reason for which it cannot start.
+/// The reason why the ingress cannot start.
 pub fn run() -> Result<(), String> {
     let to_message = |error: io::Error| error.to_string();
     let listener =
@@ -48,7 +48,7 @@ pub fn run() -> Result<(), String> {
 /// Each connection needs a file descriptor, and one more for the replica.
 fn raise_file_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // With the former limit, it only serves fewer connections.
+    // With the former limit, the ingress only serves fewer connections.
     _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 

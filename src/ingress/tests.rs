@@ -74,7 +74,7 @@ impl TestIngress {
         exchange(&mut stream, text)
     }
 
-    /// The same over HTTPS.
+    /// Sends a request over HTTPS.
     fn send_https(&self, text: &str) -> String {
         self.send_https_on(TcpStream::connect(self.https).unwrap(), text)
     }
@@ -127,7 +127,8 @@ fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n")
 }
 
-/// Starts a replica that answers each request with its head, and then closes the connection. Returns how many it had.
+/// Starts a replica that answers each request with its head, and then closes the connection. Returns how many requests
+/// it has received.
 fn replica() -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let (address, count) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
@@ -232,7 +233,7 @@ fn request_that_may_have_taken_effect_is_not_retried() {
     let counted = Arc::clone(&count);
     thread::spawn(move || {
         for stream in listener.incoming() {
-            // It ends the connection after it has read and counted the request.
+            // The backend ends the connection after it has read and counted the request.
             let mut stream = stream.unwrap();
             head_of(&mut stream);
             counted.fetch_add(1, SeqCst);

@@ -15,7 +15,7 @@ pub enum NetworkError {
     /// A required program is missing; nothing was changed.
     #[error("the program `{program}` is not installed")]
     Missing {
-        /// Its name.
+        /// The program's name.
         program: &'static str,
     },
     /// Found by [`crate::preflight`]; nothing was changed.
@@ -25,7 +25,7 @@ pub enum NetworkError {
         pool: Ipv4Net,
         /// The conflicting network.
         route: Ipv4Net,
-        /// Its device.
+        /// That network's device.
         device: Option<String>,
     },
     /// Found by [`crate::preflight`]; nothing was changed.
@@ -35,7 +35,7 @@ pub enum NetworkError {
         #[source]
         cause: io::Error,
     },
-    /// Routes to other hosts are added once it exists. Until then, no packet is sent unencrypted.
+    /// Routes to other hosts are added once the device exists. Until then, no packet is sent unencrypted.
     #[error(
         "the device `{}` does not exist yet: containers on other hosts are unreachable",
         crate::overlay::DEVICE
@@ -47,9 +47,9 @@ pub enum NetworkError {
     /// A program failed. Its changes were not applied.
     #[error("`{program}` failed: {detail}")]
     Program {
-        /// Its name.
+        /// The program's name.
         program: &'static str,
-        /// Its error message.
+        /// The program's error message.
         detail: String,
     },
     /// A kernel operation failed. Earlier steps of the same round remain applied.
@@ -66,7 +66,7 @@ pub enum NetworkError {
     NextHop {
         /// The host's address.
         host: IpAddr,
-        /// Why it cannot be a next hop.
+        /// Why the host cannot be a next hop.
         reason: String,
     },
     /// The setting was not changed.

@@ -158,7 +158,7 @@ pub fn has_sctp() -> bool {
     socket(AddressFamily::INET, SocketType::STREAM, Some(ipproto::SCTP)).is_ok()
 }
 
-/// Returns those of `ports` on which other programs listen. Ignores sockets of this agent and of the ingress.
+/// Returns the `ports` on which other programs listen. Ignores sockets of this agent and of the ingress.
 pub fn conflicting_ports(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protocol)> {
     let listening = listeners::listening_ports();
     let taken = ports.iter().filter(|port| listening.contains(&port.published)).filter(|port| {
@@ -168,8 +168,8 @@ pub fn conflicting_ports(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Prot
     taken.map(|port| (port.published, port.protocol)).collect()
 }
 
-/// Returns those of `ports` that are unavailable here, each with a description of the program that uses it. Only for
-/// new ports, as those reserved by this agent also count as taken.
+/// Returns the `ports` that are unavailable here, each with a description of the program that uses it. Only for new
+/// ports, as ports reserved by this agent also count as taken.
 pub fn ports_taken(ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
     let occupant = |port: &PublishedPort| {
         let places =
@@ -190,7 +190,7 @@ fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     });
 }
 
-/// Returns those of `addresses` that this host has.
+/// Returns the `addresses` that this host has.
 pub fn addresses_held(addresses: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
     let is_held = |address: &IpAddr| {
         // Binding also works for broadcast addresses, but connecting does not. Neither sends a packet.

@@ -69,11 +69,11 @@ pub(super) fn is_wildcard_dns(address: SocketAddr) -> bool {
     address == SocketAddr::from((Ipv4Addr::UNSPECIFIED, DNS_PORT))
 }
 
-/// Returns whether a socket belongs to another program than muster. `None` if no local process has it: it belongs to
-/// another network namespace, or was just closed.
+/// Returns whether a socket belongs to another program than muster. `None` if no local process has the socket, which
+/// then belongs to another network namespace, or was just closed.
 fn is_foreign(link: &str) -> Option<bool> {
     let pid = process_with(link)?;
-    // A child of the agent has its sockets until it executes its program.
+    // A child of the agent shares the agent's sockets until it executes its own program.
     let is_child = command_line(pid) == command_line(std::process::id());
     Some(!is_child && !is_ingress(pid))
 }
@@ -116,7 +116,7 @@ fn socket_lines(protocol: Protocol, family: &str) -> impl Iterator<Item = String
         .into_iter()
         .flat_map(|list| BufReader::new(list).lines().map_while(Result::ok))
         .skip(1);
-    // Listening sockets come first, and a busy host has many thousand others.
+    // Listening sockets come first, and a busy host has many thousand other sockets.
     lines.take_while(move |line| {
         protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENING)
     })

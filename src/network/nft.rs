@@ -12,7 +12,7 @@ use crate::subprocess;
 pub(super) const PROGRAM: &str = "nft";
 /// Family and name of our main table.
 pub(super) const TABLE: [&str; 2] = ["ip", "muster"];
-/// Family and name of the table for counters, which is not replaced with the main one.
+/// Family and name of the table for counters, which is not replaced with the main table.
 pub(super) const COUNTERS_TABLE: [&str; 2] = ["ip", "muster_counters"];
 /// Family and name of the table for clients of other hosts.
 pub(super) const CLIENTS_TABLE: [&str; 2] = ["ip", "muster_clients"];

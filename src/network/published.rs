@@ -18,13 +18,13 @@ struct Reservation {
 }
 
 impl Reservation {
-    /// Returns true if it does not need another attempt.
+    /// Returns true if the reservation does not need another attempt.
     fn is_settled(&self) -> bool {
         self.reuse == ReuseMode::Exclusive
     }
 }
 
-/// The reserved IPv4 ports. [`super::relay`] listens on those for IPv6.
+/// The reserved IPv4 ports. [`super::relay`] listens on the IPv6 ports.
 #[derive(Debug, Default)]
 pub(super) struct PortReservations {
     held: BTreeMap<BindAddress, Reservation>,

@@ -103,7 +103,7 @@ pub(super) async fn run(
     }
 }
 
-/// Configures new bridges as they appear. Anything it misses is corrected by the regular checks.
+/// Configures new bridges as they appear. Anything that this task misses is corrected by the regular checks.
 pub(super) async fn watch_bridges() {
     loop {
         if let Err(error) = device::watch_bridges().await {
@@ -325,7 +325,7 @@ impl DualStack {
     }
 }
 
-/// Returns true if an endpoint of `last` was removed, or if UDP clients may have a new one.
+/// Returns true if an endpoint of `last` was removed, or if UDP clients may have a new endpoint.
 fn outdates_flows(last: &NetworkIntent, now: &NetworkIntent) -> bool {
     let services = last.services.iter().any(|(address, endpoints)| {
         !now.services.get(address).is_some_and(|now| now.is_superset(endpoints))

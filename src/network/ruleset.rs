@@ -51,8 +51,8 @@ use super::{BRIDGE_PREFIX, DEVICE, client_ip, connect_retry, ranges};
 use muster_model::addresses::resolver_address;
 use muster_model::{NetworkIntent, Published};
 
-/// Time without packets from the agent after which its tunnels are considered down. It probes another host every half
-/// second.
+/// Time without packets from the agent after which its tunnels are considered down. The agent probes another host every
+/// half second.
 const HEARTBEAT_TIMEOUT: &str = "2s";
 
 /// Returns the published ports that can be forwarded, with their endpoints.
@@ -108,7 +108,7 @@ pub(super) fn ruleset(
         client_ip::preserve_sources(&mut table, intent);
     }
     egress::add(&mut table, intent, host);
-    // Matches any packet of a container. It must be the last set, as the kernel fills them in this order. Two halves
+    // Matches any packet of a container. This must be the last set, as the kernel fills them in this order. Two halves
     // instead of /0 are ordinary prefixes for every version of nft.
     let kind = "type ipv4_addr . ipv4_addr\n  flags interval";
     let all = ["0.0.0.0/1", "128.0.0.0/1"].map(|half| format!("{} . {half}", intent.pool));
@@ -237,7 +237,8 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFilterin
         format!("ip daddr != {resolver} fib daddr type local jump published_ports"),
     ];
     let fixed = ["ip saddr . ip daddr vmap @fixed_chains".to_owned()];
-    // Docker sets a container's DNS server when it is created, so it may be a former address of this host.
+    // Docker sets a container's DNS server when the container is created, so the server may be a former address of this
+    // host.
     let former = intent.former_resolvers.iter().map(|former| {
         format!(
             "iifname \"{BRIDGE_PREFIX}*\" ip daddr {former} meta l4proto {{ tcp, udp }} \

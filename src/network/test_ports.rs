@@ -1,5 +1,5 @@
-//! Ports for tests that bind one more than once. Binding port 0 is not enough: the result is only free on that address and
-//! protocol, and the kernel may hand it to a parallel test as soon as it is released.
+//! Ports for tests that bind the same port more than once. Binding port 0 is not enough: the result is only free on
+//! that address and protocol, and the kernel may hand it to a parallel test as soon as it is released.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};

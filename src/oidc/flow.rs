@@ -69,13 +69,13 @@ type Client = openidconnect::Client<
 /// A provider, and how muster is registered there.
 #[derive(Clone)]
 pub struct Provider {
-    /// Its URL.
+    /// The provider's URL.
     pub issuer: String,
     /// The id of the client.
     pub client_id: String,
-    /// Its secret; `None` for a public client.
+    /// The client secret; `None` for a public client.
     pub client_secret: Option<String>,
-    /// The certificate of a further CA for its HTTPS server, in PEM.
+    /// The certificate of a further CA for the provider's HTTPS server, in PEM.
     pub authority: Option<String>,
     /// Whether to ask for groups.
     pub needs_groups: bool,
@@ -94,18 +94,18 @@ pub struct Login {
 /// Who has signed in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The id of the account, which the provider never gives to another one.
+    /// The id of the account, which the provider never gives to another account.
     pub subject: String,
-    /// Its name, which its owner may be able to change.
+    /// The account's name, which its owner may be able to change.
     pub username: Option<String>,
-    /// Its groups.
+    /// The account's groups.
     pub groups: BTreeSet<String>,
 }
 
 /// Why a step has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OidcError {
-    /// The URL cannot be that of an issuer.
+    /// The URL cannot belong to an issuer.
     #[error("invalid issuer `{0}`: it must be an `https://` URL without a query")]
     Issuer(String),
     /// The provider is down, or not set up as expected.
@@ -128,7 +128,8 @@ fn nonce(verifier: &PkceCodeVerifier) -> Nonce {
 }
 
 impl Provider {
-    /// Fetches the provider's configuration and keys, and returns its issuer. That may differ by a final slash.
+    /// Fetches the provider's configuration and keys, and returns its issuer. The issuer may differ from the configured
+    /// URL by a final slash.
     pub async fn check(&self) -> Result<String, OidcError> {
         Ok(self.discover().await?.issuer().to_string())
     }

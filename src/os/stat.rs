@@ -11,7 +11,7 @@ pub struct Stat {
     pub gid: u32,
     /// Time of the last change in seconds since 1970; 0 for earlier times.
     pub mtime: u64,
-    /// The same for its content, owner or permissions; 0 if unknown.
+    /// Time of the last change to the content, owner or permissions; 0 if unknown.
     pub ctime: u64,
     /// Size on disk in bytes, which excludes holes.
     pub allocated: u64,
@@ -21,6 +21,6 @@ pub struct Stat {
     pub inode: u64,
     /// Whether the file has other names.
     pub has_hard_links: bool,
-    /// Whether it is a Unix socket.
+    /// Whether the file is a Unix socket.
     pub is_socket: bool,
 }

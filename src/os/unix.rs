@@ -57,7 +57,7 @@ pub fn set_mode(file: &File, mode: u32) -> io::Result<()> {
     file.set_permissions(PermissionsExt::from_mode(mode))
 }
 
-/// Gives a file the permissions of another one, and its owner if possible.
+/// Gives a file the permissions of another file, and its owner if possible.
 pub fn copy_access(from: &Metadata, to: &File) -> io::Result<()> {
     // Only root can change the owner.
     let _ = fchown(to, Some(from.uid()), Some(from.gid()));

@@ -1,5 +1,5 @@
 //! Audit log of one host: who changed what, and with which result. Append-only, one line per mutation. Each line
-//! contains the hash of the previous one, so edited or deleted lines are detected. Truncation at the end is only
+//! contains the hash of the previous line, so edited or deleted lines are detected. Truncation at the end is only
 //! detected by somebody who noted the latest hash.
 //!
 //! Every call blocks on disk I/O. The log contains no secrets, only hashes and names.
@@ -19,7 +19,7 @@ const FILE: &str = "audit.jsonl";
 const FILE_MAX: u64 = 4 * 1024 * 1024;
 /// Number of rotated files to keep; 20 MiB in total.
 const ROTATED_FILES_MAX: usize = 4;
-/// Maximum length of a field. Longer ones are truncated, as names come from other hosts.
+/// Maximum length of a field. Longer fields are truncated, as names come from other hosts.
 const FIELD_MAX: usize = 256;
 /// Maximum length of a line: seven fields, each at most six times as long once escaped.
 const LINE_MAX: u64 = 16 * 1024;
@@ -29,8 +29,8 @@ const INITIAL_HASH: &str = "";
 /// A mutation that was made or rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mutation {
-    /// Who requested it: `local` for the command line of this host, a host id, or the name of an operator with the id
-    /// of its key.
+    /// Who requested the change: `local` for the command line of this host, a host id, or the name of an operator with
+    /// the id of its key.
     pub who: String,
     /// Source of the request: an address, or `socket`.
     pub from: String,
@@ -92,7 +92,7 @@ pub struct Entry {
 pub struct VerifiedLog {
     /// The latest lines, oldest first.
     pub entries: Vec<Entry>,
-    /// SHA-256 of the latest line. Whoever notes it can later detect truncation.
+    /// SHA-256 of the latest line. Recording this hash makes later truncation detectable.
     pub head: String,
     /// Describes the first place where the hash chain is broken.
     pub broken: Option<String>,
@@ -133,7 +133,7 @@ impl Audit {
     }
 
     fn append(&self, at: WallSeconds, mutation: Mutation) -> io::Result<()> {
-        // A panic leaves no partial state in it: the file is reopened.
+        // A panic leaves no partial state behind the lock: the file is reopened.
         let mut state = self.inner.open.lock().unwrap_or_else(PoisonError::into_inner);
         let mut open = match state.take() {
             Some(open) => open,
@@ -223,7 +223,7 @@ impl OpenLog {
         let line = last_line(&text[..whole]);
         let last = match line {
             Some(line) => Some(line.to_vec()),
-            // A new file continues the chain of the rotated one.
+            // A new file continues the chain of the rotated file.
             None => std::fs::read(dir.join(rotated_path(1)))
                 .ok()
                 .and_then(|text| last_line(&text).map(<[u8]>::to_vec)),

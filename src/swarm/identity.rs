@@ -50,7 +50,7 @@ pub enum IdentityError {
         doing: &'static str,
         /// Which file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         cause: std::io::Error,
     },
@@ -59,7 +59,7 @@ pub enum IdentityError {
     Broken {
         /// Which file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -79,7 +79,7 @@ pub enum IdentityError {
     Newer {
         /// Which file.
         path: PathBuf,
-        /// Its format version.
+        /// The file's format version.
         format: u32,
     },
     /// The host already has an identity, which was not changed.
@@ -184,8 +184,8 @@ impl Identity {
         Trust::new(&self.inner.cluster, certificate, former, known.clone())
     }
 
-    /// Returns the certificate chain of this host: its certificate, the CA's, and the cross-signed certificates
-    /// that link former CAs to the current one.
+    /// Returns the certificate chain of this host: its certificate, the CA's, and the cross-signed certificates that
+    /// link former CAs to the current CA.
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
         let Authority { certificate, cross_signed, .. } = &self.inner.authority;
         let shown = [&self.inner.certificate, certificate].into_iter().chain(cross_signed);
@@ -205,8 +205,8 @@ impl Identity {
         digest(&bytes)
     }
 
-    /// Returns the identity with a new certificate if the old one has passed half of its lifetime or its dates are
-    /// implausible. Returns `None` if it is still good, or if the time is unknown.
+    /// Returns the identity with a new certificate if the old certificate has passed half of its lifetime or its dates
+    /// are implausible. Returns `None` if the old certificate is still good, or if the time is unknown.
     ///
     /// # Errors
     ///

@@ -25,13 +25,13 @@ const ID_LENGTH: usize = 12;
 /// Why a text is not a valid token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It is not a token at all.
+    /// The text is not a token at all.
     #[error("this is not a join token")]
     NotAToken,
     /// Characters are wrong or missing.
     #[error("this join token has a typo or is incomplete")]
     Mistyped,
-    /// It was created by a newer version of muster.
+    /// The token was created by a newer version of muster.
     #[error("this join token has version {0}, which this version of muster does not support")]
     Newer(u8),
 }
@@ -69,7 +69,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A join token. Its text is secret: whoever has it can join.
+/// A join token. Its text is secret: anyone who has it can join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
     /// Addresses of the issuer, the only host that accepts the token.
@@ -81,7 +81,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Returns its id in lists and the audit log: enough to identify the token, but not to guess it.
+    /// Returns the token's id in lists and the audit log: enough to identify the token, but not to guess it.
     pub fn id(&self) -> String {
         id_of(&self.secret.hash())
     }

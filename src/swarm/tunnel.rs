@@ -43,7 +43,7 @@ pub struct Tunnel {
 pub struct Sent {
     /// Packets sent. They may still get lost.
     pub packets: usize,
-    /// Their bytes.
+    /// Bytes sent.
     pub bytes: usize,
     /// Packets dropped because the send buffer was full.
     pub full: usize,
@@ -74,12 +74,12 @@ impl Tunnel {
         keys::exchange(&self.connection, preferred).await
     }
 
-    /// Returns where those packets have to be sent.
+    /// Returns where packets beside the connection have to be sent.
     pub fn hop(&self) -> Option<Hop> {
         self.paths.hop(self.address(), self.connection.local_ip())
     }
 
-    /// Records that `n` of those packets got no response, so that the path is checked.
+    /// Records that `n` packets beside the connection got no response, so that the path is checked.
     pub fn record_unanswered(&self, n: u8) {
         self.paths.record_sent(self.address(), n);
     }

@@ -83,7 +83,7 @@ impl Dashboard for Agent {
                 let new = format!("{} as {}", link.name, link.role);
                 self.audit_change(&principal.by(), AuditChange::to(what, new), &result).await;
             }
-            // The access check records it.
+            // The access check records the denial.
             Err(error) if error.kind == ErrorKind::Forbidden => {}
             Err(error) => self.audit_denial(&principal.by(), &what, error).await,
         }

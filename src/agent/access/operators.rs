@@ -83,7 +83,7 @@ fn name_taken(name: &str, id: &HostId) -> ApiError {
         .hint(format!("choose another name, or remove that person with `muster access rm {name}`"))
 }
 
-/// Returns the members' addresses, live ones first.
+/// Returns the members' addresses, live members first.
 pub(super) fn members(core: &Core) -> Vec<(HostId, SocketAddr)> {
     let membership = core.membership();
     let mut others: Vec<(Liveness, HostId)> =

@@ -206,7 +206,7 @@ impl Agent {
     }
 }
 
-/// Makes a change to a project, and notes if that created it: its name may be misspelt.
+/// Makes a change to a project, and adds a note if the change created the project, whose name may be misspelt.
 async fn noting_new(
     cluster: &Cluster,
     app: &AppName,

@@ -132,7 +132,8 @@ impl Agent {
         Err(JoinRefused { message, hint })
     }
 
-    /// Asks other hosts about a token. Its creator, or this host, may have been removed while this host was offline.
+    /// Asks other hosts about a token. The token's creator, or this host, may have been removed while this host was
+    /// offline.
     async fn confirm(&self, cluster: &Cluster, token: IssuedToken) -> Result<(), ApiError> {
         let is_of_the_host =
             token.purpose == Purpose::Host && token.dependencies == Dependencies::default();

@@ -55,7 +55,7 @@ const COMMAND_MAX: usize = 64 * 1024;
 
 /// Result of validating a revision.
 enum Validation {
-    /// It reaches outside a member's project: the first violation, and the others.
+    /// The revision reaches outside a member's project: the first violation, and the others.
     Forbidden(Refusal, Vec<Refusal>),
     /// The revision with the location of its data, and any reasons why it cannot run.
     Checked(Box<LocatedData>, Vec<Refusal>),
@@ -227,7 +227,7 @@ impl Agent {
         // Up to here, nothing has contacted a registry or another host, or read a file.
         let revision = self.pin_from_registry(cluster, revision, tags).await?;
         let origin = PathOrigin::new(&cluster.host, principal, &revision, folder);
-        // Both query other hosts. In parallel, a hanging host costs its timeout only once.
+        // Both checks query other hosts. In parallel, a hanging host costs its timeout only once.
         let (data, refusals) = tokio::try_join!(
             self.find_data(cluster, &revision, origin),
             self.refusals(cluster, &revision),
@@ -370,7 +370,7 @@ impl Agent {
     }
 }
 
-/// Checks a revision against the limits for all apps. Nothing may plan it before that.
+/// Checks a revision against the limits for all apps. The revision must not be planned before this check.
 async fn check_size(cluster: &Cluster, revision: &SealedRevision) -> Result<(), ApiError> {
     let revision = revision.clone();
     let check = move |core: &Core| limits::check(&revision, core.state().hosts().count());

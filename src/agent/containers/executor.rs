@@ -178,7 +178,7 @@ impl Executor {
         for (index, hook) in hooks.into_iter().enumerate() {
             let exec = Exec { hook, limit: POST_START_TIMEOUT };
             let result = self.engine.exec(container, &exec).await;
-            // The container has exited, which its state reports.
+            // The container has exited, and its state will say so.
             if matches!(result, Err(EngineError::Refused { status: 404 | 409, .. })) {
                 return Ok(());
             }
@@ -291,7 +291,7 @@ impl Executor {
         let mut needs = missing::needs_of(&progress.core, &run.replica, run.generation).await?;
         missing::check_start(&progress.core, &self.storage, &needs).await?;
         for spec in run.volumes.values().filter(|spec| spec.external) {
-            // Docker would create an empty one.
+            // Docker would create an empty volume.
             if self.engine.volume(&spec.name).await?.is_none() {
                 return Err(
                     format!("external volume `{}` does not exist on this host", spec.name).into()

@@ -287,7 +287,7 @@ impl Observer {
     }
 
     /// Adapts our networks to the engine's current version and to this host's subnet. Runs before the core receives the
-    /// containers, because it would start them on the old networks.
+    /// containers, because the core would start them on the old networks.
     async fn adapt_networks(&mut self, version: &str) {
         self.is_adapted &= self.facts.borrow().engine_version == version;
         if self.is_adapted {

@@ -1,8 +1,8 @@
 //! Runs health checks of replicas. Each has a timeout and reads a limited amount of data.
 //! [`muster_logic::host::health`] evaluates the results.
 //!
-//! Probes run in parallel without a limit. With one, replicas that hang could delay the checks of others. The number
-//! stays small, because each check has at most one request in flight.
+//! Probes run in parallel without a limit. With a limit, replicas that hang could delay the checks of other replicas.
+//! The number stays small, because each check has at most one request in flight.
 
 mod http;
 
@@ -64,7 +64,7 @@ async fn check(engine: &dyn Engine, probe: Probe) -> ProbeResult {
             let request = http::status(&get, tls);
             let code =
                 timeout(limit, request).await.unwrap_or_else(|_| Err(timeout_message(limit)));
-            // Viewers read this, and the query may have a token.
+            // Viewers read this message, and the query may have a token.
             let path = get.path.split('?').next().unwrap_or_default();
             let describe = |why: String| format!("GET {path} on port {port}: {why}");
             match code {
@@ -94,7 +94,7 @@ async fn run_command(
         Err(EngineError::TimedOut { limit: passed, .. }) if passed == limit => {
             ProbeResult::Bad(format!("`{program}`: {}", timeout_message(limit)))
         }
-        // The container is stopping, which its state reports.
+        // The container is stopping, and its state will say so.
         Err(EngineError::Refused { status: 404 | 409, .. }) => ProbeResult::Unknown,
         Err(error @ EngineError::Refused { .. }) => ProbeResult::Bad(error.sentence()),
         Err(

@@ -160,7 +160,7 @@ async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
     tokio::task::spawn_blocking(check_all).await.unwrap_or_default()
 }
 
-/// Warns if the witness is on a share where a dead host can block the other one.
+/// Warns if the witness is on a share where a dead host can block the other host.
 async fn check_witness_mount(cluster: &Cluster) -> Option<Finding> {
     let path = cluster.core.query(|core| witness::overview(&core.view()).location).await.ok()??;
     let mounts = tokio::fs::read_to_string(mounts::MOUNT_TABLE).await.ok()?;

@@ -19,7 +19,7 @@ const SNAPSHOTS_MAX: usize = 4;
 
 /// Time after a change of the cluster for which tasks keep polling, because Docker and other hosts are still reacting.
 pub(crate) const BUSY_PERIOD: Duration = Duration::from_secs(30);
-/// Interval at which tasks run after that, to retry what has failed and to notice what has become due.
+/// Interval at which tasks run after the busy period, to retry what has failed and to notice what has become due.
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A function that reads the core.
@@ -146,7 +146,7 @@ impl CoreHandle {
     ///
     /// # Errors
     ///
-    /// If they cannot be stored.
+    /// If the records cannot be stored.
     pub(crate) async fn commit(&self, event: Event) -> Result<(), ApiError> {
         let (reply, answer) = oneshot::channel();
         let command = Command::Commit(event, reply);

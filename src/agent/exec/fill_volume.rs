@@ -57,8 +57,8 @@ pub(super) async fn fill(filling: FillSession<'_>) {
     let _ = output.send(Ok(last)).await;
 }
 
-/// Creates a volume with the files that `write` puts into its folder. Until they are complete, they are in the temporary
-/// volume.
+/// Creates a volume with the files that `write` puts into its folder. The files stay in the temporary volume until they
+/// are complete.
 async fn create(
     host: LocalHost<'_>,
     volume: &CreateVolume,

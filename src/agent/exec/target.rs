@@ -39,7 +39,7 @@ pub(super) fn unreachable_error(name: &str, replica: &ReplicaId) -> ApiError {
 pub(super) enum RequiredState {
     Ready,
     Running,
-    /// It has to exist; a running one is preferred.
+    /// The container has to exist; a running container is preferred.
     Exists,
 }
 

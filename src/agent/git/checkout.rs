@@ -30,9 +30,9 @@ const NOTE_MAX: usize = 400;
 /// Folder of a checkout that contains the repository. In a jail, a repository named `bin` or `etc` must not become a
 /// folder in which programs are searched or configured.
 const TOP: &str = "checkout";
-/// Empty folders between that and the repository. They keep paths such as `../../data` apart from absolute ones.
+/// Empty folders between `TOP` and the repository. They keep paths such as `../../data` apart from absolute paths.
 const PADDING: &str = "_/_/_/_/_/_/_/_/_/_/_/_/_/_/_/_";
-/// Where older versions had their checkouts. Never deleted: they have mounted data from there.
+/// Where older versions had their checkouts. Never deleted: those versions have mounted data from there.
 const FORMER_FOLDER: &str = "git";
 /// The socket in a jail. The path of a socket can only have 107 bytes.
 const JAIL_SOCKET: &str = "api";
@@ -46,7 +46,7 @@ pub(super) fn folder(data_dir: &Path) -> PathBuf {
 /// What to do with a project in a checkout.
 #[derive(Debug, Clone)]
 pub(super) enum Job {
-    /// Only load it.
+    /// Only load the project.
     Inspect,
     Plan,
     Apply {
@@ -253,7 +253,7 @@ fn normalise(root: &Path) -> io::Result<()> {
     while let Some(path) = paths.pop() {
         let metadata = fs::symlink_metadata(&path)?;
         if path.ends_with(".git") {
-            // In a submodule, it is a file.
+            // In a submodule, `.git` is a file.
             if metadata.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
             continue;
         }

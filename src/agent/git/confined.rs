@@ -29,7 +29,7 @@ pub(super) async fn with_socket<T>(
     let failed = |error: std::io::Error| {
         ApiError::cluster(format!("cannot listen on `{}`: {error}", socket.display()))
     };
-    // It remains from an earlier job, if any.
+    // An earlier job may have left its socket behind.
     let _ = tokio::fs::remove_file(socket).await;
     let listener = UnixListener::bind(socket).map_err(failed)?;
     let caller = Caller {

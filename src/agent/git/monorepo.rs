@@ -20,7 +20,7 @@ pub(super) const JOBS_MAX: usize = 4;
 
 type Results = BTreeMap<String, Result<CheckoutResult, ApiError>>;
 
-/// Runs a job for each folder. Each has its own process, so that none can break the others.
+/// Runs a job for each folder. Each job has its own process, so that it cannot break other jobs.
 async fn run_each(
     checkout: &Checkout<'_>,
     shared: &GitRequest,

@@ -29,7 +29,7 @@ pub(super) enum Outcome {
 pub(super) struct SyncRound<'a> {
     agent: &'a Agent,
     cluster: &'a Cluster,
-    /// Its status is updated as the check proceeds.
+    /// The app, whose status is updated as the check proceeds.
     tracked: TrackedApp,
     /// The last stored status.
     saved: Status,
@@ -92,8 +92,8 @@ impl<'a> SyncRound<'a> {
         Ok(if self.finish().await? { Outcome::Failed } else { Outcome::Done })
     }
 
-    /// Records the folders of a commit that an older version has deployed, so that other apps find its volumes, and
-    /// the next commit can be compared with it.
+    /// Records the folders of a commit that an older version has deployed, so that other apps find the app's volumes,
+    /// and the next commit can be compared with it.
     async fn record_old_folders(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
         let followed = self.tracked.clone();
         let unrecorded = move |core: &Core| folders::unrecorded(core.state(), &followed);
@@ -117,7 +117,8 @@ impl<'a> SyncRound<'a> {
         Ok(self.has_failed)
     }
 
-    /// Follows the commit of an app with its own source. One that changes nothing for it starts no stopped service.
+    /// Follows the commit of an app with its own source. A commit that changes nothing for the app starts no stopped
+    /// service.
     async fn follow_app(&mut self, checkout: &Checkout<'_>) -> Result<(), ApiError> {
         let app = self.tracked.app.clone();
         let has_stopped = move |core: &Core| {
@@ -209,7 +210,7 @@ impl<'a> SyncRound<'a> {
         }
     }
 
-    /// Applies or plans the newest commit. An app of a monorepo leaves it to that to store that it is busy.
+    /// Applies or plans the newest commit. For an app of a monorepo, the monorepo stores the busy state.
     async fn follow(&mut self, checkout: &Checkout<'_>, stores_busy: bool) -> Result<(), ApiError> {
         let latest = checkout.commit;
         self.record_old_folders(checkout).await?;

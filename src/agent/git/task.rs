@@ -90,7 +90,7 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut schedules: BTreeMap<AppName, Schedule> = BTreeMap::new();
     let mut rounds = FuturesUnordered::new();
-    // To a host that was removed, all others seem to be down.
+    // To a host that was removed, all other hosts seem to be down.
     while !is_removed(&cluster) {
         let query = |core: &Core| {
             let with_triggers = |polled: Polled| {
@@ -106,7 +106,7 @@ pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         agent.git.retain_checks(|app| {
             all.iter().flat_map(|(_, _, one)| one.parts()).any(|it| it.app == *app)
         });
-        // Those that have waited longest go first.
+        // Apps that have waited longest go first.
         all.sort_by_key(|(_, _, one)| {
             schedules.get(&one.tracked.app).and_then(|schedule| schedule.ended)
         });
@@ -137,7 +137,7 @@ fn is_removed(cluster: &Cluster) -> bool {
     *cluster.removed.borrow()
 }
 
-/// Runs a round unless it becomes obsolete. Returns its app, and how it has ended.
+/// Runs a round unless it becomes obsolete. Returns the app and the round's outcome.
 async fn run_round(
     agent: &Agent,
     cluster: &Cluster,

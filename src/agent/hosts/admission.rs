@@ -31,7 +31,7 @@ pub(crate) struct JoinResponse {
     pub(crate) members: Vec<(HostId, SocketAddr)>,
 }
 
-/// Decides whether to admit a host with a valid token. Others will reach it at `address`.
+/// Decides whether to admit a host with a valid token. Other hosts will reach it at `address`.
 ///
 /// # Errors
 ///

@@ -1,5 +1,6 @@
-//! Creates backups of the cluster's state and keys, and restores a cluster from one. [`muster_logic::state::backup`]
-//! decides what a restored cluster contains and how it treats old hosts. Never writes a backup to disk.
+//! Creates backups of the cluster's state and keys, and restores a cluster from a backup.
+//! [`muster_logic::state::backup`] decides what a restored cluster contains and how it treats old hosts. Never writes a
+//! backup to disk.
 
 use std::sync::Arc;
 use std::time::Duration;

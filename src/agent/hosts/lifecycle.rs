@@ -29,7 +29,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Runs a background task, and restarts it after a failure. It may only end once this host has been removed.
+    /// Runs a background task, and restarts it after a failure. The task may only end once this host has been removed.
     pub(crate) fn keep_running<F: Future<Output = ()> + Send + 'static>(
         &self,
         cluster: &Arc<Cluster>,
@@ -69,7 +69,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// If it is already a member, or cannot become one.
+    /// If the host is already a member, or cannot become one.
     pub(crate) async fn enter_cluster(
         &self,
         action: &str,
@@ -109,7 +109,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// If there are other hosts, or apps are still running and it is not forced.
+    /// If there are other hosts, or apps are still running and the request is not forced.
     pub(crate) async fn dissolve_cluster(
         &self,
         request: LeaveRequest,

@@ -1,4 +1,4 @@
-//! Plans and starts the reboot of a host. Its agent drains it, as in every [shutdown](super::shutdown).
+//! Plans and starts the reboot of a host. The host's agent drains it, as in every [shutdown](super::shutdown).
 
 use std::time::Duration;
 

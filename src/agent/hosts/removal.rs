@@ -66,14 +66,14 @@ struct LostVolume {
     standby_on: Option<String>,
     /// The newest copy that another host has set aside, if there is one.
     aside: Option<String>,
-    /// Whether its services wait for `muster up`.
+    /// Whether the volume's services wait for `muster up`.
     needs_up: bool,
-    /// How to continue from its backup, if it has one.
+    /// How to continue from the volume's backup, if it has one.
     restore_hint: Option<String>,
 }
 
 impl LostVolume {
-    /// Describes the effects of its loss.
+    /// Describes the effects of the volume's loss.
     fn change(&self, host: &str) -> Change {
         let kind = if is_path_name(&self.name) { "folder" } else { "volume" };
         let data = match &self.copy_on {
@@ -265,8 +265,8 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
     }
 }
 
-/// Notifies hosts from before a restore that they were removed, once they are back. All members that they know are
-/// gone, so they would otherwise continue as a separate cluster.
+/// Notifies hosts from before a restore that they were removed, once they are back. Otherwise they would continue as a
+/// separate cluster, because all members that they know are gone.
 pub(crate) async fn notify_removed(cluster: Arc<Cluster>) {
     let mut notified = BTreeSet::new();
     loop {

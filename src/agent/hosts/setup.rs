@@ -29,7 +29,7 @@ use muster_swarm::{
 
 /// How long a removed host waits for the removal of its containers before it joins again.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Polling interval for that.
+/// Polling interval while leaving.
 const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn host_name() -> String {
@@ -129,7 +129,7 @@ pub(crate) struct InitialState {
 }
 
 /// Writes everything to disk, then starts the member. The identity is written last, because it makes a host a member.
-/// After an earlier crash, the host is not one.
+/// After an earlier crash, the host is not a member.
 pub(crate) async fn become_member(
     agent: &Agent,
     identity: Identity,
@@ -165,7 +165,7 @@ fn check_port(address: SocketAddr) -> Result<(), ApiError> {
     })
 }
 
-/// Ends the membership in a cluster that has removed this host: stops its tasks, and deletes its keys and state. Its
+/// Ends the membership in a cluster that has removed this host: stops the tasks, and deletes the keys and state. The
 /// containers must already be removed.
 pub(crate) async fn leave(agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
     let left_over = |core: &Core| core.machine().seen().containers.len();
@@ -242,7 +242,8 @@ pub(crate) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiErr
         let Some(identity) = Identity::load(&directory, &encryption)? else { return Ok(None) };
         let _announcements =
             (Datapath::announce(&directory), InterimResolver::announce(&directory));
-        // The identity names the key file. So it is encrypted before the store, and decrypted after it.
+        // The identity names the key file. So the identity is encrypted before the store, and decrypted after the
+        // store.
         if encryption.is_on() {
             convert(&identity, &directory, &encryption);
         }
@@ -296,8 +297,8 @@ fn state_folder(directory: &Path) -> PathBuf {
     directory.join("state")
 }
 
-/// Moves aside state that a crash or a lost identity left behind, so that it does not leak into another cluster.
-/// Does not delete it, because it may be the only copy of an app. Blocks on disk I/O.
+/// Moves aside state that a crash or a lost identity left behind, so that it does not leak into another cluster. Does
+/// not delete the state, which may be the only copy of an app. Blocks on disk I/O.
 fn set_aside(directory: &Path, encryption: &Encryption) -> Result<(), DiskError> {
     let (state, aside) = (state_folder(directory), directory.join("state.old"));
     if Identity::load(directory, encryption)?.is_some() || !state.exists() {

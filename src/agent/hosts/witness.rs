@@ -67,7 +67,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Takes this host's turn in a probe of the other one.
+/// Takes this host's turn in a probe of the other host.
 pub(crate) async fn answer_probe(cluster: &Cluster, call: ProbeWitness) -> Result<bool, ApiError> {
     let turn = async { Witness::new(&call.settings)?.probe(call.probe, call.step).await };
     turn.await.map(|()| true).map_err(|error| unusable(cluster, &error))

@@ -149,7 +149,7 @@ impl Agent {
             }
         }
         if !request.dry_run {
-            // Other hosts must not try to copy them from here.
+            // Other hosts must not try to copy the removed images from here.
             cluster.observer.refresh().await;
         }
         Ok(removed)

@@ -1,5 +1,5 @@
-//! Removes images that muster pulled, copied or built on this host and that are no longer needed, and with built
-//! ones the build cache that is as old.
+//! Removes images that muster pulled, copied or built on this host and that are no longer needed, and with a built
+//! image also the build cache of the same age.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use muster_storage::space_of;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 const CLEANUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How long the build cache is pruned after a built image was removed. The age of the image counts from the start of
-/// its build, and that of the cache from the end.
+/// its build, and the age of the cache from the end.
 const PRUNE_PERIOD: Duration = Duration::from_secs(2 * 3600);
 const FILE: &str = "images.json";
 

@@ -4,9 +4,9 @@ use muster_model::platform_fits;
 
 /// Where the kernel lists the interpreters for foreign programs.
 const INTERPRETERS: &str = "/proc/sys/fs/binfmt_misc";
-/// Prefixes of the names under which emulators of processors register there.
+/// Prefixes of the names under which emulators of processors register in `binfmt_misc`.
 const EMULATORS: [&str; 4] = ["qemu-", "rosetta", "FEX-", "box"];
-/// Platforms with the 32-bit ones that their processors may run natively.
+/// Platforms with the 32-bit platforms that their processors may run natively.
 const BACKWARD_COMPATIBLE: [(&str, &str); 2] =
     [("linux/amd64", "linux/386"), ("linux/arm64", "linux/arm")];
 

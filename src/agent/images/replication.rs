@@ -17,7 +17,7 @@ use muster_logic::placement::spare_images::{
 };
 use muster_model::{AppName, PullPolicy, ServiceName};
 
-/// How often this host looks for such images.
+/// How often this host looks for images that need a second copy.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for a copy. A request to a failed host ends sooner, with its connection.

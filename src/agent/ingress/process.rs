@@ -34,9 +34,9 @@ pub(super) struct Process {
     folder: PathBuf,
     control: Option<Control>,
     is_listening: bool,
-    /// The configuration that it last received.
+    /// The configuration that the process last received.
     last_sent: DesiredConfig,
-    /// The problems that it reported with the certificates, challenges and routes, in this order.
+    /// The problems that the process reported with the certificates, challenges and routes, in this order.
     rejected: [Vec<String>; 3],
 }
 
@@ -201,7 +201,7 @@ impl Process {
             self.control.take().or_else(|| Control::open(&self.folder.join(CONTROL_SOCKET)).ok());
         self.disconnect();
         if let Some(mut control) = running {
-            // Without an answer, it has ended already.
+            // Without an answer, the process has ended already.
             _ = control.ask(&ControlCommand::HandOver, &[]);
             _ = fs::remove_file(self.folder.join(CONTROL_SOCKET));
         }
@@ -210,7 +210,7 @@ impl Process {
 
 /// Opens the access log for appending. Only the agent's user may read it, because URLs can contain tokens.
 fn open_log(folder: &Path) -> io::Result<File> {
-    // Older versions let everybody read them.
+    // Older versions let everybody read the logs.
     for path in logs(folder).iter().filter(|path| path.exists()) {
         fs::set_permissions(path, Permissions::from_mode(0o600))?;
     }

@@ -1,5 +1,5 @@
-//! Streams the output of this host's containers line by line, across restarts of containers and Docker. The
-//! [`Archive`] keeps that of removed containers.
+//! Streams the output of this host's containers line by line, across restarts of containers and Docker. The [`Archive`]
+//! keeps the output of removed containers.
 
 mod mask;
 
@@ -75,7 +75,7 @@ pub(crate) fn stream_apps(
     })
 }
 
-/// Passes on the lines for which `keep` returns true. It may change them.
+/// Passes on the lines for which `keep` returns true. `keep` may change them.
 fn filter(
     cluster: &Cluster,
     name: &'static str,
@@ -131,7 +131,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// Reads existing lines and, with `follow`, new ones, including those of containers created later.
+    /// Reads existing lines and, with `follow`, new lines, including lines of containers created later.
     async fn run(self) {
         let mut reading = BTreeSet::new();
         let seen = watch::Sender::new(Vec::new());

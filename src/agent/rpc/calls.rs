@@ -51,7 +51,7 @@ peer_calls! {
     DEBUG "stats" Stats(AppName) => "stats" HostStats;
     /// Returns the resource usage history of the services of `app`, or of the whole host.
     DEBUG "trends" Trends { app: Option<AppName>, window: Window } => "trends" Vec<Series>;
-    /// Tests the host's network paths to the others.
+    /// Tests the host's network paths to the other hosts.
     DEBUG "paths" Paths => "paths" PathResults;
     /// Returns which of these volumes and paths the host has.
     DEBUG "find_data" FindData(BTreeSet<String>) => "data" DataCopies;
@@ -143,7 +143,7 @@ pub(crate) struct HostRestore {
     pub(crate) host: String,
     /// The snapshots by the volume's name in Docker, each with its key in the Compose file.
     pub(crate) volumes: BTreeMap<String, (String, Snapshot)>,
-    /// If other hosts also restore volumes of the app: the host that has started this, and the number of the restore.
+    /// If other hosts also restore volumes of the app: the host that has started the restore, and its number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) together: Option<(HostId, u64)>,
     /// The revision that waits for this data, if the app is being restored as a whole.

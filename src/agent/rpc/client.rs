@@ -72,7 +72,7 @@ impl Cluster {
         Ok(response?)
     }
 
-    /// Sends a request to all other members. Returns their responses and that of this host, `local`, sorted by host
+    /// Sends a request to all other members. Returns their responses and this host's response, `local`, sorted by host
     /// name, and the hosts that failed or did not respond.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ impl Inbox {
             match item {
                 Incoming::Message { from, address, bytes } => {
                     self.cluster.counters.received.add(bytes.len());
-                    // A panic here would disconnect this host from the others.
+                    // A panic here would disconnect this host from the other hosts.
                     match attempt(|| decode(&bytes)) {
                         Some(Ok(message)) => {
                             let event = Event::Received { from, address, message };

@@ -1,4 +1,4 @@
-//! Answers requests of other members, and rejects those on behalf of a third host.
+//! Answers requests of other members, and rejects requests on behalf of a third host.
 
 use bytes::Bytes;
 use tracing::Instrument;
@@ -41,7 +41,7 @@ impl Agent {
     }
 
     /// Answers a request of the authenticated member `from`. A handler that writes on behalf of a host must check that
-    /// this is `from`, as `Store` does. All others read, or act on this host alone.
+    /// the host is `from`, as `Store` does. All other handlers read, or act on this host alone.
     async fn handle_request(&self, cluster: &Cluster, from: HostId, request: Request) -> Bytes {
         match request {
             Request::Submit(call, reply) => {

@@ -239,8 +239,8 @@ impl Agent {
     }
 }
 
-/// Completes when the peer has closed its half of a stream. Otherwise an idle stream would outlive its reader, and
-/// each reconnect would leak another one. Readers keep their half open and send nothing on it.
+/// Completes when the peer has closed its half of a stream. Otherwise an idle stream would outlive its reader, and each
+/// reconnect would leak another stream. Readers keep their half open and send nothing on it.
 async fn peer_closed(mut from: impl AsyncRead + Unpin) {
     let mut rest = [0; 64];
     while matches!(from.read(&mut rest).await, Ok(n) if n > 0) {}

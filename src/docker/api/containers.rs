@@ -202,11 +202,11 @@ async fn get_or_create(
 enum ExistingContainer {
     /// Nothing.
     Created(String),
-    /// It is ours and running.
+    /// The container is ours and running.
     Running(String),
-    /// It is ours and has exited.
+    /// The container is ours and has exited.
     Exited(String),
-    /// It was ours but never started, so it may lack files or networks. It was removed.
+    /// The container was ours but never started, so it may lack files or networks, and was removed.
     Removed,
 }
 

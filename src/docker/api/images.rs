@@ -51,7 +51,7 @@ pub(super) fn platform(image: &ImageInspect) -> String {
 }
 
 /// Returns an image and its reference on this host. An image that was copied from another host may only have the tag of
-/// [`digest_tag`]. One that is referenced by version may only have an id.
+/// [`digest_tag`]. An image that is referenced by version may only have an id.
 pub(super) async fn find(
     daemon: &Daemon,
     reference: &str,
@@ -96,7 +96,8 @@ async fn is_complete(daemon: &Daemon, image: &ImageInspect) -> Result<bool, Engi
     let Some(architecture) = image.architecture.as_deref().filter(|name| !name.is_empty()) else {
         return Ok(false);
     };
-    // Only that store has descriptors. Since Docker 29, it reports the architecture even without the layers.
+    // Only the containerd image store has descriptors. Since Docker 29, it reports the architecture even without the
+    // layers.
     let (Some(id), Some(_)) = (&image.id, &image.descriptor) else { return Ok(true) };
     let path = format!("/images/{id}/json?manifests=1");
     let details: Value = hijack::get_json(daemon, "inspect the layers of an image", &path).await?;

@@ -133,7 +133,7 @@ fn name(container: &ContainerSummary) -> Option<String> {
     Some(name.trim_start_matches('/').to_owned())
 }
 
-/// Returns the sizes of volumes. Older versions also compute those of images, which takes longer.
+/// Returns the sizes of volumes. Older versions also compute the sizes of images, which takes longer.
 async fn sizes(daemon: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
     let action = "determine the sizes of volumes";
     let deadline = Instant::now() + START_TIMEOUT;
@@ -150,7 +150,7 @@ async fn sizes(daemon: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
     };
     let volumes = usage.volume_usage.and_then(|usage| usage.items).or(usage.volumes);
     let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
-        // Negative if the driver does not provide it.
+        // Negative if the driver does not provide the size.
         let size = u64::try_from(volume.usage_data?.size).ok()?;
         Some((volume.name, size))
     });

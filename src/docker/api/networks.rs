@@ -38,9 +38,9 @@ const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 /// that are not in the cluster (`network::ruleset::source_filter`).
 const GATEWAY_MODE: (&str, &str) =
     ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
-/// The same for IPv6.
+/// The gateway mode option for IPv6.
 const GATEWAY_MODE_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
-/// Engine 28.0, the first version that drops them. Earlier ones do not support this mode.
+/// Engine 28.0, the first version that drops packets from other hosts. Earlier versions do not support `GATEWAY_MODE`.
 const DROPS_ROUTED_SINCE: ApiVersion = ApiVersion::minor(48);
 
 /// Returns the body of the create call.
@@ -106,9 +106,9 @@ fn labels(user_labels: &BTreeMap<String, String>, app: &str, key: &str) -> HashM
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Difference {
     None,
-    /// It has other options. Docker has to recreate it, but its containers can be reconnected.
+    /// The network has other options. Docker has to recreate it, but its containers can be reconnected.
     Options,
-    /// It has another subnet or bridge.
+    /// The network has another subnet or bridge.
     SubnetOrBridge,
 }
 
@@ -209,7 +209,7 @@ pub(super) async fn adapt(daemon: &Daemon, subnets: &Subnets) -> Result<(), Engi
     Ok(())
 }
 
-/// Replaces a network by one with other options. Its containers are kept, but running ones are disconnected for a
+/// Replaces a network by one with other options. Its containers are kept, but running containers are disconnected for a
 /// moment.
 async fn replace(daemon: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let name = request.name.clone();

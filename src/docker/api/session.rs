@@ -91,7 +91,7 @@ pub(super) struct Session {
     pub(super) docker: Docker,
     /// The negotiated version.
     pub(super) api: ApiVersion,
-    /// Whether its default log settings set no size limit, once a container has shown that.
+    /// Whether the daemon's default log settings set no size limit, once a container has shown that.
     pub(super) has_unlimited_logs: AtomicBool,
     engine: String,
     platform: String,
@@ -310,9 +310,9 @@ pub(super) async fn report(daemon: &Daemon) -> Result<EngineReport, EngineError>
     })
 }
 
-/// Adds the negotiated version to the path, which bollard 0.21 omits. Without it, a daemon uses its newest version, so
-/// its behaviour would change with each upgrade. Also encodes registry credentials with the URL-safe base64 alphabet
-/// that daemons require. bollard 0.21 does not, and daemons silently ignore invalid credentials.
+/// Adds the negotiated version to the path, which bollard 0.21 omits. Without the version, a daemon uses its newest
+/// version, so its behaviour would change with each upgrade. Also encodes registry credentials with the URL-safe base64
+/// alphabet that daemons require. bollard 0.21 does not, and daemons silently ignore invalid credentials.
 fn prepare(mut request: BollardRequest, api: ApiVersion) -> BollardRequest {
     if let Some(uri) = versioned(request.uri(), api) {
         *request.uri_mut() = uri;

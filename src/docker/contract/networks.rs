@@ -52,8 +52,8 @@ async fn joins_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFai
     ensure(left.iter().all(|found| found.app != base.prefix), || format!("left: {left:?}"))
 }
 
-/// It starts while the other one is running, has no address of its own, and is reported as older after the other one
-/// was restarted.
+/// A container that shares another's network starts while that container is running, has no address of its own, and is
+/// reported as older after that container was restarted.
 async fn shares_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("shared", 4)?;
     engine.ensure_network(&network).await?;
@@ -139,7 +139,7 @@ async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), Check
     Ok(engine.remove_network(&network.spec.name).await?)
 }
 
-/// Their host has another subnet.
+/// Containers follow their network when the host gets another subnet.
 async fn moves_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("moves", 6)?;
     let now = base.network("moves", 7)?.subnet;

@@ -36,10 +36,10 @@ pub(super) struct FakeContainer {
     pub(super) limits: Limits,
     /// See [`Container::files`].
     pub(super) files: Option<String>,
-    /// Its current name.
+    /// The container's current name.
     pub(super) name: String,
     pub(super) created: Moment,
-    /// Whether it was stopped since its last start; see [`Container::was_stopped`].
+    /// Whether the container was stopped since its last start; see [`Container::was_stopped`].
     pub(super) was_stopped: bool,
 }
 

@@ -61,7 +61,7 @@ fn local(state: EntryState, health: Health) -> Entry {
 
 #[tokio::test]
 async fn replica_only_has_an_address_while_it_is_ready() {
-    // The filter of caddy-docker-proxy. It reloads after all these events except `health_status`.
+    // The filter of caddy-docker-proxy. The proxy reloads after all these events except `health_status`.
     let filters =
         "filters=%7B%22type%22:[%22container%22,%22network%22],%22scope%22:[%22local%22]%7D";
     for config in [

@@ -22,7 +22,7 @@ pub(super) struct Verifier {
     form: Option<Form>,
 }
 
-/// The HMAC of the value in a form with a single field. Gitea signs that, and GitHub the whole body.
+/// The HMAC of the value in a form with a single field. Gitea signs this value, and GitHub the whole body.
 struct Form {
     hmac: Context,
     is_in_value: bool,
@@ -77,7 +77,7 @@ impl Verifier {
             let claimed = claimed.filter_map(|one| BASE64.decode(one.as_bytes()).ok());
             return Some(Self { signed: Some((hmac, claimed.collect())), form: None });
         }
-        // Its secret token is the secret itself.
+        // GitLab's secret token is the secret itself.
         is_equal(header("x-gitlab-token")?.as_bytes(), secret.as_bytes())
             .then_some(Self { signed: None, form: None })
     }

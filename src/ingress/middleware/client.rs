@@ -22,11 +22,11 @@ const UNKNOWN: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
-    /// The visitor in its PROXY header. All HTTP headers on such a connection are the visitor's own.
+    /// The visitor in the client's PROXY header. All HTTP headers on such a connection are the visitor's own.
     named: Option<IpAddr>,
     is_secure: bool,
     text: HeaderValue,
-    /// The start of its element in `Forwarded` (RFC 7239).
+    /// The start of the client's element in `Forwarded` (RFC 7239).
     forwarded: String,
     hosts: Arc<[ClusterHost]>,
 }
@@ -48,13 +48,13 @@ impl Client {
         Self { address, named: None, is_secure, text, forwarded, hosts }
     }
 
-    /// Adds the visitor that its PROXY header names, if it has sent one.
+    /// Adds the visitor that the client's PROXY header names, if there is such a header.
     pub(crate) fn on_behalf_of(self, visitor: Option<IpAddr>) -> Self {
         Self { named: visitor.map(claimed), ..self }
     }
 
-    /// Returns true if it has sent a PROXY header, but is none of these proxies. Serving it under its own address would
-    /// let its visitors count as the LAN.
+    /// Returns true if the client has sent a PROXY header, but is none of these proxies. Serving it under its own
+    /// address would let its visitors count as the LAN.
     pub(crate) fn is_untrusted_proxy<'n>(
         &self,
         trusted: impl IntoIterator<Item = &'n IpNet>,
@@ -67,7 +67,7 @@ impl Client {
         self.is_secure
     }
 
-    /// Returns true if its HTTP headers come from one of these proxies.
+    /// Returns true if the client's HTTP headers come from one of these proxies.
     pub(crate) fn is_in<'n>(&self, trusted: impl IntoIterator<Item = &'n IpNet>) -> bool {
         self.named.is_none() && self.has_address_in(trusted)
     }
@@ -136,8 +136,8 @@ impl Client {
         Visitor { address, is_secure, chain: Some(chain) }
     }
 
-    /// Returns the public addresses that a request claims to come from, if `origin` is a private one. Then `origin` is
-    /// a tunnel or proxy. Claims cannot be verified, so they may only deny access.
+    /// Returns the public addresses that a request claims to come from, if `origin` is a private address. Then `origin`
+    /// is a tunnel or proxy. Claims cannot be verified, so they may only deny access.
     pub(crate) fn hidden_visitors<'n>(
         &self,
         headers: &HeaderMap,
@@ -212,7 +212,7 @@ fn claims(headers: &HeaderMap) -> [Vec<IpAddr>; 3] {
     ]
 }
 
-/// Returns the elements of a comma-separated header. Those that are not text are empty.
+/// Returns the elements of a comma-separated header. Elements that are not text are empty.
 fn elements<'h>(
     headers: &'h HeaderMap,
     name: &HeaderName,

@@ -209,8 +209,8 @@ async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) 
     })
 }
 
-/// Asks an authentication server about a request. If it rejects the request, the client gets its response, such as a
-/// redirect to a login page.
+/// Asks an authentication server about a request. If the server rejects the request, the client gets the server's
+/// response, such as a redirect to a login page.
 async fn forward_auth(
     worker: &Rc<Worker>,
     layer: &Layer,
@@ -277,7 +277,8 @@ fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
     for name in [CONTENT_LENGTH, CONTENT_TYPE] {
         headers.remove(name);
     }
-    // The server must judge the host and path that were routed. Tunnels pass on any others that a visitor names.
+    // The server must judge the host and path that were routed. Tunnels pass on any other host and path that a visitor
+    // names.
     strip_path_overrides(headers);
     if let Some(host) = request.headers.get(HOST) {
         let claimed = request.headers.get(X_FORWARDED_HOST).filter(|it| only_adds_port(it, host));

@@ -59,8 +59,8 @@ fn remove_all(headers: &mut HeaderMap, names: &[HeaderName]) {
     }
 }
 
-/// Removes the headers that only concern one connection. Returns the protocol to which it is to be upgraded. That is
-/// never HTTP/2, whose further requests would reach the backend unchecked.
+/// Removes the headers that only concern one connection. Returns the protocol of a requested upgrade, but never HTTP/2,
+/// whose further requests would reach the backend unchecked.
 pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
     if let Some(connection) = headers.remove(CONNECTION) {

@@ -13,7 +13,7 @@ use tokio::sync::OnceCell;
 use crate::local_tasks::LocalExecutor;
 use crate::request_body::RequestBody;
 
-/// Requests per connection. Servers accept at least so many (RFC 9113, section 6.5.2), and let further ones wait.
+/// Requests per connection. Servers accept at least so many (RFC 9113, section 6.5.2), and let further requests wait.
 const STREAMS_MAX: usize = 100;
 /// How much of a response is buffered for a slow client. The connection's window has room for all streams, so that such
 /// clients cannot stall the others.
@@ -56,7 +56,7 @@ impl SharedConnections {
 }
 
 impl StreamSlot {
-    /// Returns its connection. The first request calls `open`.
+    /// Returns the slot's connection. The first request calls `open`.
     pub(super) async fn sender(
         &self,
         open: impl AsyncFnOnce() -> io::Result<Http2Sender>,

@@ -9,8 +9,8 @@ use super::path::{escapes_root, interpretations, is_plain};
 use super::table::{RouteMatch, Table};
 use crate::middleware::rewrite::split;
 
-/// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
-/// other credentials or would not be served at all. `is_divided` is the result of [`Table::routes_by_path`].
+/// Returns true if the request that `route` matched must be rejected: under another reading of its path, the request
+/// would need other credentials or would not be served at all. `is_divided` is the result of [`Table::routes_by_path`].
 pub(crate) fn is_ambiguous(
     table: &Table,
     lookup: Lookup<'_>,
@@ -53,7 +53,7 @@ pub(crate) fn is_ambiguous(
     {
         return true;
     }
-    // The backend only sees the rest, so `..` in it can leave the prefix that the route confines it to.
+    // The backend only sees the rest, so `..` in the rest can leave the prefix that the route confines requests to.
     let leaves_prefix = |rest: &String| escapes_root(rest) || is_unsafe(&[removed, rest].concat());
     is_rewritten
         && !rest.is_empty()

@@ -15,7 +15,7 @@ pub(crate) struct Lookup<'r> {
     pub(crate) request: &'r Parts,
     /// The connection.
     pub(crate) client: &'r Client,
-    /// Whether it counts as a request over HTTPS.
+    /// Whether the request counts as a request over HTTPS.
     pub(crate) is_secure: bool,
 }
 

@@ -78,8 +78,8 @@ impl Condition {
         })
     }
 
-    /// Returns true if it holds for a request whose path has the form of [`for_routing`](super::path::for_routing).
-    /// `trusted` are the proxies that may name the client.
+    /// Returns true if the condition holds for a request whose path has the form of
+    /// [`for_routing`](super::path::for_routing). `trusted` are the proxies that may name the client.
     pub(crate) fn matches(&self, lookup: Lookup<'_>, trusted: &BTreeSet<IpNet>) -> bool {
         let Lookup { host, path, request, client, is_secure: _ } = lookup;
         match self {

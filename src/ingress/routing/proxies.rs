@@ -25,8 +25,8 @@ impl KnownProxies {
         known
     }
 
-    /// Returns the proxies for a route. A closed route has lost its own, but must still catch the visitors that its rule
-    /// is for, or an open route would serve them.
+    /// Returns the proxies for a route. A closed route has lost its own proxies, but must still catch the visitors that
+    /// its rule is for, or an open route would serve them.
     pub(super) fn of(&self, site: &SiteRoute) -> BTreeSet<IpNet> {
         if !site.route.is_closed() {
             return site.route.filters.trusted.clone();

@@ -25,7 +25,7 @@ use crate::middleware::rate_limit::Limiter;
 pub(crate) struct Table {
     /// The routes of each host name, with those of the highest priority first.
     exact: HashMap<String, Vec<Rule>>,
-    /// The same for `*.example.org`, by `example.org`. All other names are below an empty one.
+    /// The rules for `*.example.org`, by `example.org`. Rules for all other names are under the empty key.
     wildcard: HashMap<String, Vec<Rule>>,
     /// Whether containers terminate TLS for some names.
     pub(crate) has_passthrough: bool,
@@ -55,11 +55,11 @@ pub(crate) struct Site {
     pub(crate) sleeps: bool,
     /// Whether requests pass the queue of the service.
     pub(crate) is_queued: bool,
-    /// The checks of its middlewares, and then its own.
+    /// The checks of the site's middlewares, followed by the site's own checks.
     pub(crate) layers: Vec<Layer>,
     /// Headers of the request to set, or to remove.
     pub(crate) request_headers: Vec<(HeaderName, Option<HeaderValue>)>,
-    /// The same for the response.
+    /// Headers of the response to set, or to remove.
     pub(crate) response_headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// See [`ProxyRule::redirects`](muster_model::ProxyRule::redirects).
     pub(crate) redirects: Vec<UrlRedirect>,
@@ -75,7 +75,7 @@ pub(crate) struct Site {
 #[derive(Debug)]
 pub(crate) struct Layer {
     pub(crate) filters: Filters,
-    /// The ready replicas of its login server; `None` if that is not a service.
+    /// The ready replicas of the layer's login server; `None` if the server is not a service.
     pub(crate) servers: Option<Vec<SocketAddr>>,
     pub(crate) limiter: Option<Arc<Limiter>>,
     /// See [`Guard::is_default`](muster_model::Guard::is_default).
@@ -118,7 +118,7 @@ impl Layer {
 /// What happens to a request.
 #[derive(Debug)]
 pub(crate) enum RouteMatch<'t> {
-    /// The site serves it.
+    /// The site serves the request.
     Site(&'t Arc<Site>),
     /// The client has to use HTTPS.
     HttpsRequired,
@@ -204,8 +204,8 @@ impl Table {
         RouteMatch::NotFound
     }
 
-    /// Returns the routes that Traefik and Caddy would choose among those from their labels. Only these compete with
-    /// other routes.
+    /// Returns the routes that Traefik and Caddy would choose among the routes from their labels. Only the chosen
+    /// routes compete with other routes.
     fn best_label_routes<'t>(
         &'t self,
         host: &str,
@@ -292,7 +292,7 @@ impl Rule {
         self.site.route.rule.as_ref().map(|rule| rule.rank)
     }
 
-    /// Returns whether it is for HTTPS or for HTTP. `None` if the container terminates TLS.
+    /// Returns whether the rule is for HTTPS or for HTTP. `None` if the container terminates TLS.
     fn is_secure(&self) -> Option<bool> {
         match self.site.route.tls {
             RouteTls::Https | RouteTls::Local => Some(true),
@@ -323,7 +323,7 @@ impl Site {
         problems: &mut Vec<String>,
     ) -> Self {
         if !from.route.filters.middlewares.is_empty() {
-            // Nobody has resolved them.
+            // Nobody has resolved the middlewares.
             from.route.filters = Filters::deny_all();
         }
         let (matcher, redirects) = compile(&from.route).unwrap_or_else(|reason| {

@@ -26,9 +26,9 @@ pub struct Message {
     /// One line per alert, for receivers that show plain text.
     #[serde(skip)]
     pub(super) plain: String,
-    /// The same for Slack and Mattermost.
+    /// The message text for Slack and Mattermost.
     text: String,
-    /// The same for Discord.
+    /// The message text for Discord.
     content: String,
     alerts: Vec<Item>,
 }
@@ -76,7 +76,7 @@ impl Message {
         }
     }
 
-    /// Returns true if it reports a new problem.
+    /// Returns true if the message reports a new problem.
     pub(super) fn is_urgent(&self) -> bool {
         let is_problem = |kind| ![AlertKind::Test, AlertKind::ImageOutdated].contains(&kind);
         self.alerts.iter().any(|item| item.status == "firing" && is_problem(item.alert.kind))

@@ -58,7 +58,7 @@ pub fn describe(receiver: &Receiver) -> (&'static str, String) {
     }
 }
 
-/// Sends a message once. A heartbeat leaves it out.
+/// Sends a message, without retries. A heartbeat receiver only gets an empty request.
 pub async fn send(receiver: &Receiver, message: &Message) -> Result<(), SendError> {
     let parse = |url, schemes| http_client::parse(url, schemes).map_err(SendError::Failed);
     let delivery = async {

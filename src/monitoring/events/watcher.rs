@@ -1,4 +1,4 @@
-//! Detects events by comparing the core's state with the previous one. Pure.
+//! Detects events by comparing the core's state with the previous state. Pure.
 
 mod backups;
 mod replicas;
@@ -31,7 +31,7 @@ pub(super) struct Watcher {
     replicas: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
     revisions: BTreeMap<AppName, RevisionId>,
     plans: BTreeMap<AppName, u64>,
-    /// Stage of each update, whoever decided it.
+    /// Stage of each update, whichever host decided it.
     stages: BTreeMap<(AppName, ServiceName), Stage>,
     /// Last decision for each autoscaled service, and why no decision is possible.
     scale_decisions: BTreeMap<(AppName, ServiceName), (Option<ScaleDecision>, Option<String>)>,
@@ -232,7 +232,7 @@ impl Watcher {
     /// Changes to this host's own records.
     fn diff_records(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         let mut replicas = BTreeMap::new();
-        // Report requests before the plan, and its effects after it.
+        // Report requests before the plan, and the plan's effects afterwards.
         let (mut planned, mut followed) = (Vec::new(), Vec::new());
         for (key, fact) in core.state().facts_of(core.me()) {
             match (key, fact) {

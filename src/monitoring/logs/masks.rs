@@ -12,7 +12,7 @@ use muster_logic::state::State;
 use muster_model::{AppName, Container, ContainerSpec, Intent, Revision, SealedRevision};
 
 const MASK: &str = "(secret)";
-/// Minimum length of a hidden text in bytes. Shorter ones, such as `true` or `5432`, also occur by chance.
+/// Minimum length of a hidden text in bytes. Shorter texts, such as `true` or `5432`, also occur by chance.
 const LENGTH_MIN: usize = 6;
 /// Maximum size of a secret file that is hidden, in bytes. Each of its lines is searched in each line of output.
 const FILE_MAX: usize = 8 * 1024;
@@ -34,7 +34,7 @@ impl Masks {
         masks
     }
 
-    /// Adds the texts of newer masks. The old ones stay, for lines that are still on their way.
+    /// Adds the texts of newer masks. The old texts stay, for lines that are still on their way.
     pub fn update(&mut self, newer: Self) {
         newer.0.into_iter().for_each(|(app, texts)| self.add(app, texts));
     }
@@ -69,15 +69,15 @@ impl Masks {
     }
 }
 
-/// Returns the current revision, and those that the plan still uses.
+/// Returns the current revision, and the revisions that the plan still uses.
 fn planned<'s>(state: &'s State, app: &'s AppName) -> impl Iterator<Item = &'s SealedRevision> {
     let ids = state.plan(app).into_iter().flat_map(|plan| plan.revisions());
     let ids: BTreeSet<_> = ids.chain(state.winner(app).map(SealedRevision::id)).collect();
     ids.into_iter().filter_map(|id| state.revision(app, id))
 }
 
-/// Returns the secrets of all revisions, except for those of the cluster that neither the app nor one of its containers
-/// has any more: a member could print guesses, and see which one is masked.
+/// Returns the secrets of all revisions, except for cluster secrets that neither the app nor its containers have any
+/// more: a member could print guesses, and see which guess is masked.
 fn secrets(state: &State, app: &AppName, here: &[&Container]) -> Vec<String> {
     let Some(current) = state.winner(app) else { return Vec::new() };
     let all = || state.revisions(app).map(|(_, revision)| revision);

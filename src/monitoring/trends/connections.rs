@@ -42,7 +42,7 @@ impl Connections {
         counts
     }
 
-    /// Scans the processes of the host for containers without a known one.
+    /// Scans `proc` for a process of each container that has none in the cache.
     fn find(&mut self, proc: &Path, running: &[ContainerStart]) {
         let mut new: Vec<&ContainerStart> =
             running.iter().filter(|one| !self.processes.contains_key(*one)).collect();

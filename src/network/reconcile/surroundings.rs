@@ -56,7 +56,7 @@ impl Observer {
     }
 }
 
-/// Returns the subnets of this host's addresses, and those that a router or DHCP server has announced as on-link.
+/// Returns the subnets of this host's addresses, and the subnets that a router or DHCP server has announced as on-link.
 async fn on_link_subnets() -> Result<BTreeSet<IpNet>, NetworkError> {
     with_handle(|handle| async move {
         let addresses = handle.address().get().execute().try_collect::<Vec<_>>().await;

@@ -22,7 +22,7 @@ const ANONYMOUS: (&str, &str) = ("192.0.0.8", "100::1");
 /// What the rules need to know about this host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Surroundings {
-    /// Its on-link subnets. While they are unknown, restricted containers reach nothing outside the cluster.
+    /// The host's on-link subnets. While they are unknown, restricted containers reach nothing outside the cluster.
     pub(crate) subnets: Option<BTreeSet<IpNet>>,
     /// The TCP ports that belong to the ingress.
     pub(crate) web_ports: Vec<u16>,

@@ -25,7 +25,7 @@ pub enum JoinError {
     Untrusted {
         /// Address of the host.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         #[source]
         cause: ConnectionFailure,
     },
@@ -51,7 +51,7 @@ pub enum JoinError {
     Version {
         /// Address of the host.
         address: SocketAddr,
-        /// Its protocol version.
+        /// The other host's protocol version.
         theirs: u32,
     },
     /// The issuer cannot admit hosts at the moment. The token is still valid.
@@ -59,7 +59,7 @@ pub enum JoinError {
     Unable {
         /// Address of the host.
         address: SocketAddr,
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// The cluster rejected this host or its token. The token was not used up.

@@ -30,8 +30,8 @@ use muster_runtime::timers::next_tick;
 const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(5);
-/// Largest QUIC packet that others may send, for paths with jumbo frames. quinn passes ten packets to the kernel at
-/// once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
+/// Largest QUIC packet that other hosts may send, for paths with jumbo frames. quinn passes ten packets to the kernel
+/// at once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
 pub(crate) const PACKET_MAX: u16 = 6550;
 /// Maximum size of a datagram coalesced by GRO.
 const GRO_BYTES_MAX: usize = 1 << 16;

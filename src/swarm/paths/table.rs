@@ -13,7 +13,7 @@ use super::peer::{PathAddress, Peer};
 use super::wire::{self, Hop, Kind, LocalKey, Probe, SharedKey, Tag};
 use muster_model::{Contact, HostId};
 
-/// Number of relays that one search tries: the nearest one, and two others in turn.
+/// Number of relays that one search tries: the nearest relay, and two others in turn.
 const RELAYS_PER_SEARCH: usize = 3;
 /// Maximum number of announced addresses per member that are tried.
 const ANNOUNCED_MAX: usize = 24;
@@ -21,9 +21,9 @@ const ANNOUNCED_MAX: usize = 24;
 /// How packets reach a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
-    /// They go to this address.
+    /// The packets go to this address.
     Direct(SocketAddr),
-    /// This member relays them.
+    /// This member relays the packets.
     Relayed(HostId),
 }
 
@@ -34,7 +34,7 @@ pub struct Path {
     pub route: Option<Route>,
     /// Shortest recent round trip on the last working path.
     pub round_trip: Option<Duration>,
-    /// The same, but only once it is certain whether the member is nearby.
+    /// Like `round_trip`, but only set once it is certain whether the member is nearby.
     pub distance: Option<Duration>,
     /// This host's address as the member sees it on a direct path.
     pub seen: Option<SocketAddr>,
@@ -46,7 +46,8 @@ pub(super) type Outbox = Vec<(Hop, Vec<u8>)>;
 struct Member {
     host: HostId,
     tag: Tag,
-    /// Its public key and the shared one. `None` after it was removed or downgraded; its last path stays in use.
+    /// The member's public key and the shared key. `None` after the member was removed or downgraded; its last path
+    /// stays in use.
     keys: Option<(String, SharedKey)>,
     peer: Peer,
     heartbeats: HeartbeatState,
@@ -252,7 +253,7 @@ impl Table {
     }
 
     /// Returns where to relay a packet from `from` for the member `target`, and the tag of its sender. Only relays
-    /// between members that it reaches directly, so packets cannot loop.
+    /// between members that this host reaches directly, so packets cannot loop.
     pub(super) fn forward(
         &mut self,
         now: Instant,
@@ -330,7 +331,7 @@ impl Table {
         Some(())
     }
 
-    /// Sends the pings that are due. Returns true if the next ones are due soon.
+    /// Sends the pings that are due. Returns true if the next pings are due soon.
     pub(super) fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
         let direct = self.members.iter().enumerate().filter_map(|(index, member)| {
             let PathAddress::Direct(_) = member.peer.working()? else { return None };
@@ -406,7 +407,7 @@ impl Table {
     }
 }
 
-/// Returns the members to try as relays to `target`, given those with a direct path and their round-trip times.
+/// Returns the members to try as relays to `target`, given the members with a direct path and their round-trip times.
 fn relays(direct: &[(Option<Duration>, usize)], target: usize, rotation: usize) -> Vec<usize> {
     let mut all: Vec<_> = direct.iter().filter(|(_, index)| *index != target).collect();
     all.sort_unstable();

@@ -10,7 +10,7 @@ use muster_logic::state::State;
 use muster_model::{Role, StoredKind, StoredName};
 use muster_oidc::Identity;
 
-/// Name of the provider, and the start of those of accounts.
+/// Stored name of the provider, and the prefix of the stored names of accounts.
 const NAME: &str = "oidc";
 /// Number of digits of a hash in a name.
 const KEY_DIGITS: usize = 32;
@@ -21,7 +21,7 @@ pub(super) struct Provider {
     pub(super) client_id: String,
     pub(super) client_secret: Option<String>,
     pub(super) groups: BTreeMap<String, Role>,
-    /// Random text that changes with these settings, which ends all their sessions.
+    /// Random text that changes with these settings, which ends all sessions from single sign-on.
     pub(super) epoch: String,
 }
 

@@ -139,7 +139,8 @@ async fn create_session(
     }
 }
 
-/// Returns the account for a member of a group. People choose their names at the provider, so it only gets an unused one.
+/// Returns the account for a member of a group. People choose their names at the provider, so the account only gets an
+/// unused name.
 fn new_account(
     state: &State,
     provider: &Provider,

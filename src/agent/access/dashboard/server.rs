@@ -22,7 +22,7 @@ use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks of the settings.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of such intervals within which a server that is no longer wanted has stopped.
+/// Number of polling intervals within which a server that is no longer wanted has stopped.
 const PORT_RETRIES: u32 = 3;
 /// The certificate is renewed this often, in seconds. It is valid for much longer.
 const RENEWAL_SECONDS: u64 = 24 * 3600;
@@ -76,7 +76,7 @@ pub(crate) fn listen(port: u16) -> Result<TcpListener, ApiError> {
     })
 }
 
-/// Inputs of the certificate. It is reissued when they change.
+/// Inputs of the certificate. The certificate is reissued when they change.
 #[derive(PartialEq, Eq)]
 struct Subject {
     names: Vec<String>,

@@ -32,16 +32,16 @@ pub(crate) struct Settings {
     pub(super) epoch: String,
 }
 
-/// A link, and the session that it becomes. It is stored in a slot, which its code and token start with. Slots are
-/// reused, because every name leaves a record in the cluster's state.
+/// A link, and the session that it becomes. Each is stored in a slot, whose name is the prefix of the code and the
+/// token. Slots are reused, because every name leaves a record in the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) invited_by: String,
-    /// Operators whose removal ends it: its creator, and the person if they have a certificate.
+    /// Operators whose removal ends the session: its creator, and the person if they have a certificate.
     pub(crate) operators: Vec<HostId>,
-    /// For single sign-on, the state of the account and the provider. It ends when they change.
+    /// For single sign-on, the state of the account and the provider. The session ends when that state changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) account: Option<String>,
     /// See [`Settings::epoch`].
@@ -160,8 +160,8 @@ impl Session {
         Self::all(state, now).into_values().find(|session| session.hash == hash)
     }
 
-    /// Returns its person as a client of the API. The hash of the token takes the place of a key; the dashboard's
-    /// server refuses the requests that need a real one.
+    /// Returns the session's person as a client of the API. The hash of the token takes the place of a key; the
+    /// dashboard's server refuses the requests that need a real key.
     pub(super) fn caller(&self, address: SocketAddr) -> Caller {
         let hash = HEXLOWER.decode(self.hash.as_bytes()).ok();
         let public_key = hash.and_then(|hash| hash.try_into().ok()).unwrap_or_default();

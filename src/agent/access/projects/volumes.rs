@@ -1,5 +1,5 @@
-//! Measures the volumes of projects, and stores the sizes of those with a limit for the planner. Docker's volumes have
-//! no quota, so nothing here stops a container from writing.
+//! Measures the volumes of projects, and stores the sizes of the projects with a limit for the planner. Docker's
+//! volumes have no quota, so nothing here stops a container from writing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Agent {
         Ok(sizes)
     }
 
-    /// Updates the stored sizes. If that fails, the last ones apply.
+    /// Updates the stored sizes. If that fails, the last sizes apply.
     pub(super) async fn measure_volumes_or_warn(&self, cluster: &Cluster) {
         if let Err(error) = self.measure_volumes(cluster).await {
             tracing::warn!(%error, "cannot measure the volumes of apps");

@@ -182,7 +182,7 @@ impl Agent {
         cluster: &Cluster,
         reference: &str,
     ) -> Result<Vec<String>, ApiError> {
-        // This host may just have received it.
+        // This host may just have received the image.
         let local = self.has_image(reference).await;
         let reference = normal_reference(reference);
         cluster

@@ -11,8 +11,8 @@ use muster_logic::plan::targets::run_ports;
 use muster_logic::view::{ClusterView, HostView};
 use muster_model::{AppName, Liveness, Plan, PortRange, Protocol, PublishedPort};
 
-/// Returns the ports that need SCTP, with the live hosts that lack it. Older agents that do not report it count as
-/// supporting it.
+/// Returns the ports that need SCTP, with the live hosts that lack it. Older agents, which do not report support, are
+/// assumed to have it.
 pub(super) fn without_sctp(
     view: &ClusterView<'_>,
     wanted: &BTreeSet<PublishedPort>,
@@ -24,7 +24,7 @@ pub(super) fn without_sctp(
     PortRange::group(needs).into_iter().map(|range| (range.first, names.join(", "))).collect()
 }
 
-/// Returns the addresses of published ports, except for wildcard addresses and those of this host.
+/// Returns the addresses of published ports, except for wildcard addresses and this host's addresses.
 pub(super) fn addresses(ports: &[PublishedPort]) -> BTreeSet<IpAddr> {
     let addresses = ports.iter().filter_map(|port| port.host_ip).map(|at| at.to_canonical());
     addresses.filter(|at| !at.is_unspecified() && !at.is_loopback()).collect()
@@ -53,7 +53,8 @@ pub(crate) fn publisher(core: &Core, port: u16) -> Option<AppName> {
     core.state().apps().find(|app| has_tcp(&ports_of(core, app), port)).cloned()
 }
 
-/// Refuses the port of the dashboard, unless the app has it already. Its pages could read the sessions of browsers.
+/// Refuses the port of the dashboard, unless the app has it already. The app's pages could read the sessions of
+/// browsers.
 pub(super) fn dashboard_conflict(
     core: &Core,
     app: &AppName,
@@ -69,7 +70,7 @@ fn has_tcp(ports: &BTreeSet<PublishedPort>, number: u16) -> bool {
     ports.iter().any(|port| (port.published, port.protocol) == (number, Protocol::Tcp))
 }
 
-/// Returns those of `wanted` that another app publishes, with the app.
+/// Returns the ports in `wanted` that another app publishes, with the app.
 pub(super) fn port_conflicts(
     core: &Core,
     app: &AppName,

@@ -16,7 +16,7 @@ struct RouteKey<'r> {
     is_plain_http: bool,
 }
 
-/// Rejects new sites that another app serves. An app keeps those that it already has.
+/// Rejects new sites that another app serves. An app keeps the sites that it already has.
 pub(super) fn check(state: &State, revision: &Revision) -> Vec<Refusal> {
     let running = state.apps().filter_map(|app| state.winner(app));
     let (own, others): (Vec<_>, Vec<_>) =

@@ -1,4 +1,4 @@
-//! Checks registries, applies policies and sends the weekly report, while this host is the one that does so.
+//! Checks registries, applies policies and sends the weekly report, while this host is responsible for these tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -117,7 +117,7 @@ impl Updater<'_> {
         }
     }
 
-    /// Returns true while new replicas are monitored. The command that has started them still waits for that.
+    /// Returns true while new replicas are monitored. The command that started them is still waiting for the result.
     async fn is_watched(&self, app: AppName) -> Result<bool, ApiError> {
         let now = self.cluster.core.now().wall;
         let look = move |core: &Core| {

@@ -30,7 +30,7 @@ pub(super) fn sites(state: &State) -> Sites {
 
 /// Returns the hosts whose agents neither get certificates for the names, nor pass on the codes of links.
 pub(crate) fn older_hosts(state: &State) -> Vec<String> {
-    // Both came with single sign-on.
+    // Both features were added together with single sign-on.
     let older = state.hosts().filter(|(_, facts)| !facts.signs_in);
     older.map(|(_, facts)| facts.name.clone()).collect()
 }

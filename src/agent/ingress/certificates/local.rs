@@ -16,7 +16,7 @@ use muster_model::{KeyPair, LocalAuthority};
 pub(super) struct Subjects {
     /// Of sites that get no certificate elsewhere.
     pub(super) sites: Vec<String>,
-    /// Of the dashboard on all hosts, unless they get a certificate elsewhere.
+    /// The dashboard's names on all hosts, unless these names get a certificate elsewhere.
     pub(super) dashboard: Vec<String>,
     /// Whether the hosts serve the dashboard.
     pub(super) has_dashboard: bool,
@@ -49,7 +49,7 @@ impl Subjects {
         Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
     }
 
-    /// Adds them to a scope. Hosts are always included, so that enabling the dashboard needs no new CA.
+    /// Adds the subjects to a scope. Hosts are always included, so that enabling the dashboard needs no new CA.
     fn added_to(&self, mut scope: Scope) -> Scope {
         scope.include(self.sites.iter().chain(&self.dashboard));
         scope
@@ -70,7 +70,7 @@ pub(crate) async fn ensure_authority(cluster: &Cluster, names: &[String]) -> Res
     Ok(())
 }
 
-/// Replaces the cluster's CA. Every host reissues its certificates when it receives the new one.
+/// Replaces the cluster's CA. Every host reissues its certificates when it receives the new CA.
 pub(super) async fn rotate(
     cluster: &Cluster,
     request: RotateLocalAuthority,

@@ -26,8 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DUE_CHECK_SECONDS: u64 = 10;
 /// Maximum number of simultaneous orders, as CAs limit requests.
 const ORDERS_MAX: usize = 4;
-/// How long a host must have been the one that orders before it does so: it may have just joined, and not know all
-/// certificates yet.
+/// How long a host must have been responsible for orders before it places any: it may have just joined, and not know
+/// all certificates yet.
 const SETTLE_DELAY: Duration = Duration::from_secs(10);
 
 /// Gives the ingress its certificates until the agent stops.
@@ -39,7 +39,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
             tracing::debug!(%error, "cannot remove old lego containers");
         }
     });
-    // All other hosts count as dead until then, and this one would order certificates as well.
+    // All other hosts count as dead until then, and this host would order certificates as well.
     cluster.await_members().await;
     let mut rounds = Reconciler::new(cluster);
     let mut last_problem = None;
@@ -108,7 +108,7 @@ impl Reconciler {
     }
 
     async fn reconcile(&mut self) -> Result<(), ApiError> {
-        // Before the state is read, so that it includes what these tasks have stored.
+        // Drops finished tasks before reading the state, so that the state includes what they have stored.
         self.tasks.retain(|_, task| !task.is_finished());
         self.refresh().await?;
         let account = self.stored.account.as_ref();
@@ -237,7 +237,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Returns certificates of the cluster's CA for these names. Keeps those that are still good.
+    /// Returns certificates of the cluster's CA for these names. Keeps the certificates that are still good.
     fn sign(&self, hosts: &[&String], now: WallSeconds) -> BTreeMap<String, Certificate> {
         let Some(authority) = &self.stored.authority else { return BTreeMap::new() };
         let mut known = self.cluster.certificates.local();

@@ -63,7 +63,7 @@ pub(crate) async fn run(_: Agent, cluster: Arc<Cluster>) {
     let mut sending = AlertSender::default();
     loop {
         cluster.core.pause_or_poll(POLL_INTERVAL, sending.is_active).await;
-        // To a host that was removed, all others seem to be down.
+        // To a host that was removed, all other hosts seem to be down.
         let is_removed = *cluster.removed.borrow();
         if is_removed || sending.tick(&cluster).await.is_err() {
             return;

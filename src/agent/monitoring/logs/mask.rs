@@ -11,7 +11,7 @@ pub(crate) async fn mask_message(core: &CoreHandle, app: AppName, message: Strin
     core.query(query).await.unwrap_or_else(|error| error.message)
 }
 
-/// Masks a message about a container. Replaces it if the container, and so its app, is unknown.
+/// Masks a message about a container. Replaces the whole message if the container, and so its app, is unknown.
 pub(crate) async fn mask_output(core: &CoreHandle, container: &str, output: String) -> String {
     let id = container.to_owned();
     let find = move |core: &Core| Some(core.machine().seen().container(&id)?.replica.app.clone());

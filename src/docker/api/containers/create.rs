@@ -49,7 +49,7 @@ async fn create_with_rotation(
     let session = daemon.session().await?;
     let defaults = container.spec.logging.is_none().then_some(&session.has_unlimited_logs);
     if !defaults.is_some_and(|known| known.load(Ordering::Relaxed)) {
-        // Docker does not report its log options, but merges them into those of a container.
+        // Docker does not report its default log options, but merges them into each container's options.
         let id = send(daemon, container, body.clone()).await?;
         if !has_unlimited_log(daemon, &id).await {
             return Ok(id);

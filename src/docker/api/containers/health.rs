@@ -12,7 +12,7 @@ const DEFAULT_MS: u64 = 30_000;
 /// Exit codes of a shell for a program that it cannot execute or find.
 const CANNOT_RUN_CODES: [i64; 2] = [126, 127];
 
-/// Returns the check of a container, if it has one. `shell` is that of its image.
+/// Returns the check of a container, if it has one. `shell` is the image's shell.
 pub(super) fn check(
     config: &HealthConfig,
     shell: Option<Vec<String>>,

@@ -26,7 +26,7 @@ pub(in crate::api) struct ListedState {
     endpoint_ids: BTreeMap<String, String>,
 }
 
-/// Returns the state of a running container, or `None` for others, as a listing does not contain exit codes.
+/// Returns the state of a running container, or `None` for other containers, as a listing does not contain exit codes.
 pub(in crate::api) fn listed_state(summary: &ContainerSummary) -> Option<ListedState> {
     if summary.state != Some(ContainerSummaryStateEnum::RUNNING) {
         return None;

@@ -1,5 +1,6 @@
-//! Keeps a second PostgreSQL server off a data directory. Its lock file relies on process ids and shared memory, which
-//! containers do not share, so both servers would start and corrupt the files. Databases that use file locks need no guard.
+//! Keeps a second PostgreSQL server off a data directory. PostgreSQL's lock file relies on process ids and shared
+//! memory, which containers do not share, so both servers would start and corrupt the files. Databases that use file
+//! locks need no guard.
 
 mod detect;
 pub(super) mod fence;
@@ -47,8 +48,8 @@ pub(super) async fn claim<'d>(
     Ok(Some(permit))
 }
 
-/// Returns true if another running container of the same app can write to the `PGDATA` folder of this one. `up` asks
-/// before it deploys that.
+/// Returns true if another running container of the same app can write to the `PGDATA` folder of this container. `up`
+/// asks before it deploys such a setup.
 async fn is_sidecar(daemon: &Daemon, own: &ContainerInspectResponse) -> Result<bool, EngineError> {
     let app = own.config.as_ref().and_then(|it| it.labels.as_ref()?.get(label::APP));
     let Some((app, ours)) = app.zip(pgdata(own)) else { return Ok(false) };
@@ -102,7 +103,7 @@ async fn conflicts(
         let Some(details) = inspect(daemon, id).await? else { continue };
         let Some(folder) = contested_dir(daemon, own, &details).await? else { continue };
         let [app, other_app] = [listed, other].map(|it| it.labels.as_ref()?.get(label::APP));
-        // Otherwise, a refused replica would take the data as soon as its server restarts, as after a reboot.
+        // Without this check, a refused replica would take the data as soon as its server restarts, as after a reboot.
         let came_first = listed.state == Some(State::CREATED) && other_app.is_some();
         let has_priority = match other.state {
             Some(State::CREATED) => came_first && details.created < own.created,
@@ -139,7 +140,7 @@ async fn contested_dir(
     Ok(None)
 }
 
-/// Returns the host path behind two container paths, if it is the same and both can write to it.
+/// Returns the host path behind two container paths, if both lead to the same host path and are writable.
 async fn shared_folder(
     daemon: &Daemon,
     (own, ours): (&ContainerInspectResponse, &str),

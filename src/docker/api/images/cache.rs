@@ -24,7 +24,8 @@ pub(in crate::api) async fn prune(
     unused_for: Duration,
 ) -> Result<u64, EngineError> {
     let until = ("until".to_owned(), vec![format!("{}s", unused_for.as_secs())]);
-    // Without `all`, the containerd image store keeps the stages that no image contains: it counts them as shared.
+    // Without `all`, the containerd image store keeps the stages that no image contains: the store counts them as
+    // shared.
     let all = Some(true);
     // Docker 28 rounds the limit to a second, so `0s` would spare the last build.
     let filters = (!unused_for.is_zero()).then(|| [until].into());

@@ -29,7 +29,7 @@ pub(super) fn of(image: &ImageInspect) -> ImageVersion {
     config.version()
 }
 
-/// Returns the id, version and references of each complete image. Only inspects new ones.
+/// Returns the id, version and references of each complete image. Only inspects new images.
 async fn all(
     daemon: &Daemon,
 ) -> Result<Vec<(String, ImageVersion, BTreeSet<String>)>, EngineError> {
@@ -73,7 +73,7 @@ pub(super) async fn find(
         return Ok(Some((id, image)));
     }
     for (id, ..) in all(daemon).await?.into_iter().filter(|(_, found, _)| found == version) {
-        // It may have lost layers since it was cached.
+        // The image may have lost layers since it was cached.
         if let Some(found) = find_by_name(daemon, &id).await? {
             return Ok(Some(found));
         }

@@ -1,7 +1,7 @@
-//! Encrypts the packets of one direction of a tunnel, and rejects replayed ones. Pure.
+//! Encrypts the packets of one direction of a tunnel, and rejects replayed packets. Pure.
 //!
 //! Each packet has a number, which is its nonce. The numbers are divided into epochs. The key of each epoch is derived
-//! from the one before, which is then erased, so a stolen key does not decrypt earlier traffic.
+//! from the previous key, which is then erased, so a stolen key does not decrypt earlier traffic.
 
 use std::cell::OnceCell;
 

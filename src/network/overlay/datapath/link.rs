@@ -1,7 +1,7 @@
 //! The sessions with one host, and which of them to send on. Pure.
 //!
-//! A session outlives the QUIC connection that set it up, because that ends with either agent. A new session only
-//! replaces it once a packet shows that the other side has the keys too, so the switch loses nothing.
+//! A session outlives the QUIC connection that set it up, because the connection ends with either agent. A new session
+//! only replaces the old session once a packet shows that the other side has the keys too, so the switch loses nothing.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,8 @@ pub(super) const PING: &[u8] = &[0];
 pub(super) const PONG: &[u8] = &[1];
 /// Sent after each ping and pong. Announces that the sender can split bundles. Older hosts ignore it.
 pub(super) const ACCEPTS_BUNDLES: &[u8] = &[2];
-/// Only paths that carry more than this get bundles. On others, a container's packets fill the frames by themselves.
+/// Only paths that carry more than this get bundles. On other paths, a container's packets fill the frames by
+/// themselves.
 const ETHERNET_MTU: usize = 1500;
 
 /// Traffic counters of one host.
@@ -51,7 +52,7 @@ pub struct Counts {
     pub full: u64,
     /// Packets dropped because they were too large for the tunnel.
     pub too_large: u64,
-    /// Received packets that were dropped because they were not from its subnet to ours.
+    /// Received packets that were dropped because they were not from the peer's subnet to ours.
     pub foreign: u64,
 }
 
@@ -62,9 +63,9 @@ pub(crate) struct PeerConfig {
     pub(crate) subnet: Ipv4Net,
     pub(crate) hop: Option<Hop>,
     pub(crate) packet_max: Option<usize>,
-    /// Whether it accepts replies to clients outside the cluster.
+    /// Whether the peer accepts replies to clients outside the cluster.
     pub(crate) preserves_client_ip: bool,
-    /// Whether it needs [`Frame::Plain`].
+    /// Whether the peer needs [`Frame::Plain`].
     pub(crate) is_legacy: bool,
     /// The incoming sessions whose connections are open.
     pub(crate) connected: Vec<SessionId>,
@@ -139,7 +140,7 @@ impl Link {
         }
     }
 
-    /// Erases sessions that have timed out. Returns true if others will.
+    /// Erases sessions that have timed out. Returns true if other sessions will time out later.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let is_replaced =
             self.sessions.iter().any(|one| one.is_confirmed && one.disconnected_at.is_none());
@@ -162,7 +163,7 @@ impl Link {
             Frame::Active {
                 subnet,
                 is_large: std::mem::take(&mut self.largest) > SAFE_PACKET_SIZE,
-                // The response to this one is still to come.
+                // The response to this packet is still to come.
                 n_unanswered: (std::mem::replace(&mut self.n_unanswered, 1) - 1)
                     .try_into()
                     .unwrap_or(u8::MAX),

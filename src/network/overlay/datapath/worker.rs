@@ -57,7 +57,7 @@ impl Shared {
 enum Class {
     /// A container packet for this host, after a relay's header of this length.
     Data(Session, usize),
-    /// One for another host.
+    /// A packet for another host.
     Relay(Tag),
     Other,
 }
@@ -103,7 +103,7 @@ impl<'w> Worker<'w> {
         Ok(Self { shared, socket: Socket::new(socket)?, queue, writer: Writer::default() })
     }
 
-    /// Forwards packets until `stop` is readable. Whatever it has read by then has been passed on.
+    /// Forwards packets until `stop` is readable. Every packet read by then has been passed on.
     ///
     /// # Errors
     ///
@@ -185,7 +185,7 @@ impl<'w> Worker<'w> {
         }
     }
 
-    /// Decrypts packets of one session. Returns their sender, and those to deliver.
+    /// Decrypts packets of one session. Returns their sender, and the packets to deliver.
     fn open<'r, 'p>(
         &mut self,
         routes: &'r Routes,
@@ -222,7 +222,7 @@ impl<'w> Worker<'w> {
                 return Some(Cow::Borrowed(packet));
             }
             match classify_external(routes.pool, (theirs, ours), packet)? {
-                // The kernel drops it if it is not a reply to a connection through this host.
+                // The kernel drops the packet unless it is a reply to a connection through this host.
                 ExternalPacket::Reply => Some(Cow::Borrowed(packet)),
                 ExternalPacket::Request => {
                     let tracked =

@@ -270,7 +270,7 @@ async fn row_35_expired_operator_is_rejected_unless_the_clock_is_wrong() {
     assert!(!anna.is_due(now()) && anna.is_due(WallSeconds(now().0 + 46 * DAY)));
     clock.set(WallSeconds(now().0 + 89 * DAY));
     while_serving(&mut a, connect_and_call(&anna, &members)).await.unwrap();
-    // Whether it is known or not: dates are only ignored for hosts.
+    // Also applies to a known operator: dates are only ignored for hosts.
     a.transport.set_known(BTreeSet::from([anna.id().clone()]));
     clock.set(WallSeconds(now().0 + 91 * DAY));
     let over = while_serving(&mut a, connect_and_call(&anna, &members)).await;
@@ -353,7 +353,7 @@ async fn row_37_connections_and_streams_are_limited_per_operator() {
     let flood = async {
         loop {
             let mut stream = open[0].open().await.unwrap();
-            // It only sends half of the expected data.
+            // The client only sends half of the expected data.
             stream.write_all(b"h").await.unwrap();
             streams.push(stream);
         }

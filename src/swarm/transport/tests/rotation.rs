@@ -35,7 +35,7 @@ fn adopt(host: &mut Host, succession: &Succession) -> bool {
     is_new
 }
 
-/// Closes all connections of the hosts, so that the next ones are checked again.
+/// Closes all connections of the hosts, so that the next connections are checked again.
 async fn close_connections<const N: usize>(hosts: [&mut Host; N]) {
     for host in hosts {
         let address = host.address();
@@ -60,7 +60,7 @@ async fn rotation_succeeds_with_one_of_three_hosts_offline() {
     let succession = rotate(&mut a, known);
     assert!(adopt(&mut b, &succession));
     assert!(!adopt(&mut b, &succession), "twice is once");
-    // The host that was away only knows the old one, and both sides accept each other.
+    // The host that was away only knows the old CA, and both sides accept each other.
     close_connections([&mut a, &mut b, &mut c]).await;
     assert!(is_accepted(&a, &mut c).await && is_accepted(&c, &mut a).await);
     assert!(is_accepted(&c, &mut b).await && is_accepted(&a, &mut b).await);
@@ -152,7 +152,7 @@ async fn concurrent_rotations_converge_on_one_ca() {
         let (mut b, mut c) = (member(&a), member(&a));
         let known = ids(&[&a, &b, &c]);
         let rotated = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
-        // They connect before the new CA is sent.
+        // The hosts connect before the new CA is sent.
         close_connections([&mut a, &mut b]).await;
         assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut a).await);
         for index in order {
@@ -188,7 +188,7 @@ async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
     let joined = a.while_answering(Ok("{}".into()), join(&new, unnamed_host())).await.unwrap();
     assert_eq!(joined.identity.authority_id(), a.identity.authority_id());
     assert_eq!(joined.identity.cluster(), a.identity.cluster());
-    // It has the list of earlier keys, so it also accepts a host that missed the rotation.
+    // The new host has the list of earlier keys, so it also accepts a host that missed the rotation.
     let mut c = Host::start(joined.identity, WallClock::system());
     assert!(is_accepted(&b, &mut c).await);
 }
@@ -206,7 +206,7 @@ fn crash_during_rotation_leaves_a_matching_ca_and_certificate() {
     let kept = Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap();
     assert_eq!((kept.authority_id(), kept.chain()), (new.authority_id(), new.chain()));
     assert_eq!((kept.host(), kept.cluster()), (old.host(), old.cluster()));
-    // An older version does not mistake it for the identity of another cluster.
+    // An older version does not mistake the file for the identity of another cluster.
     let text = std::fs::read_to_string(dir.path().join("identity.json")).unwrap();
     let text: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(text["format"], 2);

@@ -71,14 +71,14 @@ pub(super) async fn server_process(folder: &Path) -> Result<Option<u32>, EngineE
     Ok(None)
 }
 
-/// Returns true if two paths lead to one folder, through whatever links and bind mounts. It need not exist yet.
+/// Returns true if two paths lead to one folder, through whatever links and bind mounts. The folder need not exist yet.
 pub(super) async fn is_same_folder(ours: &Path, theirs: &Path) -> Result<bool, EngineError> {
     if ours == theirs {
         return Ok(true);
     }
     let (own, other) =
         tokio::join!(read_disk(ours, identity(ours)), timeout(DISK_TIMEOUT, identity(theirs)));
-    // If only their disk hangs, it is a different one.
+    // If only the other folder's disk hangs, the folders differ.
     Ok(own?.is_some_and(|own| other == Ok(Some(own))))
 }
 
