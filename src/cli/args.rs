@@ -84,7 +84,7 @@ pub(super) struct CommonProjectArgs {
 /// A checkout of a Git repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CheckoutArgs {
-    /// Its top folder, and what the cluster has of the folders around it.
+    /// The checkout's top folder, and what the cluster has of the folders around it.
     pub(super) root: muster_translate::Checkout,
     /// Variables to use instead of the environment.
     pub(super) variables: BTreeMap<String, String>,
@@ -179,7 +179,7 @@ pub(super) fn now() -> WallSeconds {
     WallSeconds(now.as_secs())
 }
 
-/// Numbers up to this one are seconds ago in [`parse_time`]; higher ones are seconds since 1970.
+/// Numbers up to this limit are seconds ago in [`parse_time`]; higher numbers are seconds since 1970.
 const RELATIVE_SECONDS_MAX: u64 = 1_000_000_000;
 
 /// Parses a point in time as Unix time: a duration before now such as `10m`, or a time such as

@@ -126,7 +126,7 @@ pub(super) async fn dispatch(
         {
             Err(CliError::host_only())
         }
-        // It cannot lock its journal there.
+        // `migrate` cannot lock its journal on Windows.
         Command::Migrate(_) if cfg!(windows) => Err(CliError::not_on_windows("`muster migrate`")),
         Command::Host(args) => host::run(args, context).await,
         Command::Cluster(args) => cluster::run(args.command, context).await,
@@ -197,7 +197,7 @@ pub(super) async fn dispatch(
         Command::ComposeExport(args) => compose_export::export(args, project, context).await,
         Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
-        // `main` runs it without a runtime.
+        // `main` runs these helper processes without a runtime.
         Command::IngressProxy
         | Command::DockerApiProxy
         | Command::Datapath

@@ -103,8 +103,7 @@ pub struct LoadOptions {
     pub skip: Skip,
 }
 
-/// Steps of a load that can be skipped, to inspect the result of earlier ones. Such a project may
-/// not be runnable.
+/// Steps of a load that can be skipped, to inspect the result of earlier steps. Such a project may not be runnable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skip {
     /// Do not add default networks, names and implied dependencies.

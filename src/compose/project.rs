@@ -91,7 +91,7 @@ pub struct Project {
     /// The project directory, absolute; relative paths were resolved against it.
     #[serde(skip)]
     pub working_dir: PathBuf,
-    /// Absolute paths of its files, in merge order.
+    /// Absolute paths of the project's files, in merge order.
     #[serde(skip)]
     pub compose_files: Vec<PathBuf>,
     /// Variables used for interpolation: the process environment, then `.env`. Also the source of
@@ -101,13 +101,13 @@ pub struct Project {
     /// Values of the encrypted variables that the project may refer to.
     #[serde(skip)]
     pub secret_values: crate::secrets::SecretValues,
-    /// Decrypts the files that it names.
+    /// Decrypts the files that the project names.
     #[serde(skip)]
     pub decrypter: crate::secrets::Decrypter,
-    /// Whether it was loaded with [`crate::load_sealed`], so that the files that it names must not be read.
+    /// Whether the project was loaded with [`crate::load_sealed`], so that the files that it names must not be read.
     #[serde(skip)]
     pub is_sealed: bool,
-    /// The files that it can read instead, if it is sealed.
+    /// The files that a sealed project can read instead.
     #[serde(skip)]
     pub sealed_files: Arc<crate::inputs::SealedFiles>,
     /// What the load has read.
@@ -133,14 +133,13 @@ impl Project {
         self.services.iter().chain(&self.disabled_services)
     }
 
-    /// Returns the mounts of a service. They include volumes and bind mounts of services in its
-    /// `volumes_from`, read-only for `ro`. Its own mounts take precedence at the same target. A
-    /// tmpfs is not shared.
+    /// Returns the mounts of a service. Includes the volumes and bind mounts of the services in `volumes_from`,
+    /// read-only for `ro`. The service's own mounts take precedence at the same target. A tmpfs is not shared.
     pub fn mounts_of(&self, service: &Service) -> Vec<VolumeMount> {
         self.mounts_excluding(service, &mut BTreeSet::new())
     }
 
-    /// Does the same, but skips services in `seen`.
+    /// Like `mounts_of`, but skips services in `seen`.
     fn mounts_excluding<'a>(
         &'a self,
         service: &'a Service,

@@ -17,7 +17,7 @@ pub use self::values::{Decrypter, Locked, SecretValues};
 use crate::diagnostic::Diagnostic;
 use crate::source::Report;
 
-/// Start of a reference. An id and `}` follow: the name of a stored variable, or `FILE/NAME` for an encrypted one.
+/// Start of a reference. An id and `}` follow: the name of a stored variable, or `FILE/NAME` for an encrypted variable.
 pub const REFERENCE_PREFIX: &str = "${muster-secret:";
 
 /// Where a load gets secret variables from. The default has none.

@@ -8,7 +8,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// All problems that ended a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Error {
-    /// The first one is the cause.
+    /// The first problem is the cause.
     pub problems: Vec<Problem>,
     /// The last output of a build or of pods.
     pub excerpt: Option<String>,

@@ -7,7 +7,7 @@ use crate::document::Node;
 use crate::metadata::Metadata;
 use crate::{EncryptedFile, Keys, SopsError, ini};
 
-/// Returns true if a file has an encrypted value. It need not have metadata, so that a truncated file counts too.
+/// Returns true if a file has an encrypted value. The file need not have metadata, so that a truncated file counts too.
 pub fn has_ciphertext(content: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(content) else { return false };
     // The prefix has a bracket, so no text is searched twice.
@@ -65,7 +65,7 @@ fn decrypt_json(path: &Path, text: &str, keys: &Keys) -> Result<Vec<u8>, SopsErr
 
 fn decrypt_yaml(text: &str, keys: &Keys) -> Result<String, SopsError> {
     let mut documents = Node::from_yaml(text)?;
-    // Each document has a copy.
+    // Each document has a copy of the metadata.
     let metadata = Metadata::new(documents.iter_mut().flat_map(Node::take_metadata).collect())?;
     let (mut reader, mut plain) = (metadata.reader(keys)?, Vec::new());
     for document in &documents {

@@ -144,7 +144,7 @@ fn read(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Skips other kinds of keys, unless there are only those.
+/// Skips other kinds of keys, unless there are no others.
 fn parse(text: &str) -> Result<Vec<Box<dyn Identity>>, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let words: Vec<&str> =

@@ -30,13 +30,13 @@ pub enum SopsError {
     InvalidKeys {
         /// A variable or a file.
         place: String,
-        /// What is wrong with it.
+        /// What is wrong with the source.
         reason: String,
     },
-    /// It needs another kind of key, such as an SSH key, or several keys.
+    /// The file needs another kind of key, such as an SSH key, or several keys.
     #[error("it is not encrypted for a single age key")]
     OtherKeys,
-    /// It is YAML, INI, or JSON with other fields.
+    /// The file is YAML, INI, or JSON with other fields.
     #[error("SOPS did not encrypt it as an env file")]
     OtherFormat,
     /// A line is neither an entry nor a comment.
@@ -56,7 +56,7 @@ impl SopsError {
         }
     }
 
-    /// Returns what to do about it.
+    /// Returns a hint for the user.
     pub fn hint(&self) -> &'static str {
         match self {
             Self::NoKey(_) | Self::InvalidKeys { .. } => {
@@ -94,7 +94,7 @@ impl EncryptedFile {
     ///
     /// # Errors
     ///
-    /// If SOPS wrote it, but it is damaged or not an env file.
+    /// If SOPS wrote the file, but it is damaged or not an env file.
     pub fn parse(text: &str) -> Result<Option<Self>, SopsError> {
         let lines = || text.split(['\n', '\r']).map(str::trim_start);
         let is_field =
@@ -114,7 +114,8 @@ impl EncryptedFile {
     }
 
     fn parse_entries(text: &str) -> Result<Self, SopsError> {
-        // SOPS writes LF, and keeps a CR as part of a value. If its own lines have one, Git has converted the file.
+        // SOPS writes LF, and keeps a CR as part of a value. If the metadata lines have a CR, Git has converted the
+        // file.
         let is_converted =
             text.split('\n').any(|line| line.starts_with(METADATA_PREFIX) && line.ends_with('\r'));
         let (mut entries, mut metadata) = (Vec::new(), Vec::new());
@@ -125,7 +126,7 @@ impl EncryptedFile {
                 continue;
             }
             let (name, value) = line.split_once('=').ok_or(SopsError::InvalidLine(index + 1))?;
-            // Such as a value that somebody has put in quotes.
+            // For example, a value that somebody has put in quotes.
             if value.contains(ENCRYPTED_PREFIX) && !is_encrypted(value) {
                 return Err(SopsError::Damaged(format!("the value of `{name}`")));
             }

@@ -15,7 +15,7 @@ const PRIVILEGED: &str = "security.insecure";
 /// One image to build.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Build {
-    /// The service that runs it.
+    /// The service that runs the image.
     pub service: String,
     /// Name from the file, or `<project>-<service>`. The builder adds a tag that depends on the
     /// content, and passes the result to `Translation::set_built_image`.
@@ -163,7 +163,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Option<Build> {
     })
 }
 
-/// Sorts builds so that each comes after those whose images it uses.
+/// Sorts builds so that each comes after the builds whose images it uses.
 pub(super) fn sort_by_dependency(mut waiting: Vec<Build>) -> Vec<Build> {
     let mut builds: Vec<Build> = Vec::new();
     while !waiting.is_empty() {
@@ -174,7 +174,7 @@ pub(super) fn sort_by_dependency(mut waiting: Vec<Build>) -> Vec<Build> {
                 |context| matches!(context, BuildContext::Service(name) if names.contains(name)),
             )
         };
-        // The loader rejects circular dependencies, so there is always one.
+        // The loader rejects circular dependencies, so there is always a ready build.
         let next = waiting.iter().position(is_ready).unwrap_or_default();
         builds.push(waiting.remove(next));
     }
@@ -289,7 +289,7 @@ fn is_remote(context: &str) -> bool {
     context.contains("://") || prefixes.iter().any(|prefix| context.starts_with(prefix))
 }
 
-/// Returns true if the address is that of a Git repository, by Docker's rules.
+/// Returns true if the address belongs to a Git repository, by Docker's rules.
 fn is_git(address: &str) -> bool {
     let url = address.split('#').next().unwrap_or_default();
     let prefixes = ["git://", "ssh://", "git@", "github.com/"];

@@ -24,8 +24,8 @@ pub struct ReportRow {
     pub location: Option<Location>,
 }
 
-/// Returns the cluster's verdict on every key that is in use. Refused keys come first and supported
-/// ones last, each in the order of the file.
+/// Returns the cluster's verdict on every key that is in use. Refused keys come first and supported keys last, each in
+/// the order of the file.
 pub fn report(loaded: &Loaded) -> Vec<ReportRow> {
     report_from(loaded, false)
 }
@@ -44,8 +44,8 @@ pub fn report_from(loaded: &Loaded, remote: bool) -> Vec<ReportRow> {
     rows(loaded, notes, |row| Some(&row.cluster))
 }
 
-/// Returns a row for each note, and for each key without one. `column` selects the cell with the
-/// reason for supported keys.
+/// Returns a row for each note, and for each key without a note. `column` selects the cell with the reason for
+/// supported keys.
 pub fn rows(
     loaded: &Loaded,
     notes: impl Iterator<Item = Note>,

@@ -130,9 +130,8 @@ fn depends_on(scope: &mut Scope<'_>) -> BTreeMap<ServiceName, Dependency> {
     found
 }
 
-/// `deploy.restart_policy` takes precedence over `restart`. By default, services always restart,
-/// and jobs only after a failure. Services whose completion others wait for do not restart, because
-/// they would never complete.
+/// `deploy.restart_policy` takes precedence over `restart`. By default, services always restart, and jobs only after a
+/// failure. Services whose completion other services wait for do not restart, because they would never complete.
 fn restart(scope: &mut Scope<'_>) -> RestartPolicy {
     if let Some(policy) = deploy(scope).and_then(|deploy| deploy.restart_policy.as_ref()) {
         let max_attempts = policy.max_attempts.filter(|attempts| *attempts > 0);
@@ -196,7 +195,7 @@ fn default_restart(scope: &mut Scope<'_>) -> RestartPolicy {
     RestartPolicy::Always
 }
 
-/// Returns true for a service that runs its own command after another one has started, and serves nothing.
+/// Returns true for a service that runs its own command after another service has started, and serves nothing.
 fn may_be_setup(service: &Service) -> bool {
     !service.depends_on.is_empty()
         && (service.command.is_some() || service.entrypoint.is_some())
@@ -206,7 +205,7 @@ fn may_be_setup(service: &Service) -> bool {
         && service.deploy.is_none()
 }
 
-/// Returns the services whose completion others wait for.
+/// Returns the services whose completion other services wait for.
 pub(super) fn awaited_services(project: &Project) -> BTreeSet<&str> {
     let all = project.services.values().flat_map(|service| &service.depends_on);
     let awaited = all.filter(|(_, dependency)| {

@@ -66,7 +66,7 @@ pub(crate) fn for_mount(scope: &mut Scope<'_>, mount: &VolumeMount) -> Option<Ve
             uid,
             gid,
             mode,
-            // They may contain passwords.
+            // The files may contain passwords.
             secret: true,
             external: None,
             mount: Some(target.clone()),

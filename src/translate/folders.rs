@@ -27,19 +27,19 @@ use muster_model::{
 /// A folder of a machine outside the cluster that became a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Folder {
-    /// Its path.
+    /// The folder's path.
     pub path: String,
     /// Key of the volume in the revision.
     pub volume: String,
-    /// A service that mounts it.
+    /// A service that mounts the folder.
     pub service: ServiceName,
-    /// `None` unless it is in a Git checkout.
+    /// `None` unless the folder is in a Git checkout.
     pub git: Option<GitFolder>,
 }
 
 /// What is at a mounted path.
 enum PathKind {
-    /// A folder, or nothing in the project folder, where Docker would create one.
+    /// A folder, or nothing in the project folder, where Docker would create a folder.
     Folder,
     /// A file that cannot be part of the revision.
     File,
@@ -160,8 +160,8 @@ impl Converter<'_> {
     }
 }
 
-/// Replaces the bind mounts of such folders by volumes, and refuses what cannot become one. With the `checkout` of a
-/// repository, only converts relative paths.
+/// Replaces the bind mounts of such folders by volumes, and refuses what cannot become a volume. With the `checkout` of
+/// a repository, only converts relative paths.
 pub(super) fn convert<'p>(
     project: &'p Project,
     checkout: Option<&Checkout>,
@@ -242,7 +242,7 @@ fn replace_with_volume(mount: &mut VolumeMount, volume: &str) {
     mount.kind = MountType::Volume;
     mount.source = Some(volume.to_owned());
     mount.bind = None;
-    // Like a folder, it hides the files of the image.
+    // Like a folder, the volume hides the files of the image.
     mount.volume = Some(VolumeOptions { nocopy: true, ..VolumeOptions::default() });
 }
 

@@ -46,7 +46,7 @@ fn visit(project: &Project, found: &mut impl FnMut(&str, &'static Row)) {
         objects.retain(|key, _| in_use.contains(kind, key));
         let prefix = format!("{}_", project.name);
         for (key, object) in objects.iter_mut() {
-            // Ignore default names, and those of external files, which are used.
+            // Ignore default names, and the names of external files, which are used.
             let own = object.get("name").and_then(Value::as_str);
             let is_default = own == Some(&format!("{prefix}{key}"));
             let is_file = matches!(kind, "configs" | "secrets");

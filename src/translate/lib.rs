@@ -1,8 +1,8 @@
-//! Translates a Compose project to a revision. Pure, except that it reads the files of configs and
-//! secrets, and those that services mount from the project folder.
+//! Translates a Compose project to a revision. Pure, except that it reads the files of configs and secrets, and the
+//! files that services mount from the project folder.
 //!
-//! No key is dropped silently. Each has a verdict in [`table`], and every verdict other than "done"
-//! becomes a [`Note`]. Notes also report other facts that users should know.
+//! No key is dropped silently. Each has a verdict in [`table`], and every verdict other than "done" becomes a [`Note`].
+//! Notes also report other facts that users should know.
 
 pub mod check;
 pub mod completion;
@@ -64,7 +64,7 @@ use serde_json::Value;
 pub struct Context {
     /// The host where the command ran, which has the bind mounts.
     pub host: HostId,
-    /// Whether it is a machine outside the cluster.
+    /// Whether the command runs on a machine outside the cluster.
     pub remote: bool,
     /// Name of the command.
     pub command: String,
@@ -127,7 +127,7 @@ impl Translation {
             .or_else(|| self.revision.jobs.get_mut(&name).map(|job| &mut job.deployment));
         if let Some(deployment) = deployment {
             let name = std::mem::replace(&mut deployment.container.image, reference.to_owned());
-            // It is in no registry.
+            // The image is not in any registry.
             deployment.container.pull_policy = PullPolicy::Missing;
             let steps = deployment.container.hooks.pre_start.iter_mut();
             for step in steps.filter(|step| step.container.image == name) {
@@ -144,7 +144,7 @@ pub fn translate(project: &Project, context: &Context) -> Translation {
 }
 
 /// Translates a project in a temporary Git checkout, or in the folder at a path. Relative paths are handled as if they
-/// were on a remote machine; all others are host paths.
+/// were on a remote machine; all other paths are host paths.
 pub fn translate_checkout(
     project: &Project,
     context: &Context,

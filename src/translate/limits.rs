@@ -48,7 +48,7 @@ pub(super) fn check_counts(project: &Project) -> Result<(), Note> {
             Limit::Templates.check(templates, TEMPLATES_MAX)?;
             let n_mounts = n_mounts(project, container)?;
             Limit::Mounts.check(n_mounts, MOUNTS_MAX)?;
-            // Init containers also get those of the main container.
+            // Init containers also get the mounts of the main container.
             total += n_mounts.max(containers[0].volumes.len() as u64);
             // Each mount is at least two mappings in the revision.
             Limit::Values.check(2 * total, COLLECTIONS_MAX)?;

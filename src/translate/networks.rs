@@ -123,7 +123,7 @@ pub(super) fn add_links(
     }
 }
 
-/// Notes that services with `host-gateway` depend on the host of those with `network_mode: host`.
+/// Notes that services with `host-gateway` depend on the host of the services with `network_mode: host`.
 pub(super) fn note_host_gateways(
     deployments: &BTreeMap<ServiceName, Deployment>,
     notes: &mut Notes,

@@ -34,7 +34,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
         preferred_host,
         max_replicas_per_host: placement.max_replicas_per_node.filter(|most| *most > 0),
         platform,
-        // The agent that accepts the revision sets it.
+        // The agent that accepts the revision sets this field.
         offered: BTreeSet::new(),
         data_host: None,
         linked: Default::default(),

@@ -135,7 +135,7 @@ fn add_container_files(project: &Project, source: &mut AppSource) {
         }
     }
     let mut mounted = ProjectFiles::new(project, source.remote, None);
-    // Reads them in the same order as the translation, which has reported any error.
+    // Reads the files in the same order as the translation, which has reported any error.
     _ = limits::check_copies(project, &mut mounted);
     for (mount, entries) in mounted.into_read() {
         for entry in entries {
@@ -160,8 +160,8 @@ fn add_decrypted_hashes(project: &Project, translation: &Translation, source: &m
     }
 }
 
-/// Returns the variables that the revision depends on. Those that only reach builds or disabled services are left out:
-/// they may be credentials that the cluster has no use for.
+/// Returns the variables that the revision depends on. Variables that only reach builds or disabled services are left
+/// out: they may be credentials that the cluster has no use for.
 fn used_variables(project: &Project, translation: &Translation) -> BTreeSet<String> {
     let builds: Vec<_> = project.services.values().filter_map(|it| it.build.as_ref()).collect();
     let unused = serde_json::json!([builds, project.disabled_services]).to_string();

@@ -15,9 +15,9 @@ pub(super) struct UsedKey<'a> {
     length: usize,
     /// Path of the key in the service or other object.
     root: &'a str,
-    /// Its location.
+    /// The key's location.
     pub(super) location: &'a Location,
-    /// Its row; `None` for an object without keys.
+    /// The key's row; `None` for an object without keys.
     pub(super) row: Option<&'static Row>,
 }
 
@@ -50,7 +50,7 @@ pub struct LocationIndex<'a> {
     exact: &'a BTreeMap<String, Location>,
     /// First location of each path that contains a list.
     in_lists: HashMap<String, &'a Location>,
-    /// Lengths of those paths, so that the parents of a long one need no hashing.
+    /// Lengths of the indexed paths, so that the parents of a long path need no hashing.
     lengths: HashSet<usize>,
 }
 
@@ -90,7 +90,7 @@ impl<'a> LocationIndex<'a> {
 /// Names from the file, which can contain dots.
 struct Names<'a> {
     all: HashSet<&'a str>,
-    /// Their lengths. Hashing every prefix of a long label would take quadratic time.
+    /// The lengths of the names. Hashing every prefix of a long label would take quadratic time.
     lengths: HashSet<usize>,
     in_use: UsedObjects,
 }
@@ -137,7 +137,7 @@ impl<'a> Names<'a> {
             }
             at += usize::from(at < path.len());
         }
-        // The keys below it are reported instead.
+        // The keys below this key are reported instead.
         let below = |sign: char| {
             let start = format!("{path}{sign}");
             let mut after = loaded.locations.range(start.clone()..);

@@ -141,7 +141,7 @@ impl Takeover<'_> {
         let Self { app, client, context, .. } = &self;
         let running = containers.iter().filter(|container| container.running);
         let services: Vec<String> = running.map(|container| container.service.clone()).collect();
-        // Compose has started it without stored variables. The project stays on the host where it runs.
+        // Compose has started the project without stored variables. The project stays on the host where it runs.
         let TranslatedProject { mut translation, folder, host: _, monitored, inactive, source } =
             load::translate_project(&files, &services, Default::default(), "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, specify them with `-f`"))?;
@@ -208,7 +208,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Waits until it is certain who runs the project. Returns an error if that is Docker Compose.
+    /// Waits until it is clear who runs the project. Returns an error if that is Docker Compose.
     async fn follow(&self) -> Result<Option<CliError>, CliError> {
         let Self { app, client, context, .. } = self;
         let mut progress = Bars::new(&context.printer);
@@ -220,7 +220,7 @@ impl Takeover<'_> {
                     if let Some(detail) = &detail {
                         progress.update(detail);
                         if failed_replicas(detail).next().is_some() {
-                            // Its container is removed soon.
+                            // A failed replica's container is removed soon.
                             excerpt = failure_logs(client, detail).await.or(excerpt);
                         }
                     }

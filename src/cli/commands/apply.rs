@@ -107,7 +107,7 @@ pub(crate) async fn run(args: ApplyArgs, context: &Context) -> CliResult {
         let now = files(&folder);
         if before.as_ref() != Some(&now) {
             before = Some(now);
-            // The next change may fix it.
+            // The next change may fix the error.
             if let Err(error) = apply_once(&args, &folder, context).await {
                 context.printer.error(&error);
             }
@@ -141,7 +141,7 @@ async fn apply_once(args: &ApplyArgs, folder: &Path, context: &Context) -> CliRe
             Err(error) => errors.push(error.within(&folder.display().to_string())),
         }
     }
-    // The name of an app is unknown if its file has an error, so it would look as if it was gone.
+    // The name of an app is unknown if its file has an error, so the app would appear to be gone.
     let gone = match args.prune && errors.is_empty() {
         true => orphaned_apps(&names, &command, &client).await?,
         false => Vec::new(),
@@ -171,7 +171,7 @@ async fn apply_once(args: &ApplyArgs, folder: &Path, context: &Context) -> CliRe
             outcomes.push(end(&app, outcome));
             errors.extend(result.err());
         }
-        // They come first in `outcomes`, but are checked last, because they may depend on the others.
+        // Unchanged apps come first in `outcomes`, but are checked last, because they may depend on the other apps.
         for (output, result) in
             outcomes.iter_mut().zip(await_unchanged(&unchanged, args, context).await)
         {

@@ -121,7 +121,7 @@ fn render(rows: &[&ReportRow], summary: Summary, width: usize) -> String {
     text
 }
 
-/// Returns the file if all keys are in the same one.
+/// Returns the file that contains all keys, if there is one.
 fn common_file<'a>(rows: &[&'a ReportRow]) -> Option<&'a str> {
     let mut files = rows.iter().filter_map(|row| row.location.as_ref()).map(|at| &*at.file);
     let first = files.next()?;

@@ -178,7 +178,7 @@ pub(crate) async fn accept(
     })?;
     let greeting: Result<Greeting, _> = serde_json::from_slice(&enrolled.welcome);
     let announced = greeting.map(|greeting| greeting.members).unwrap_or_default();
-    // The issuer is where it answered, whatever it thinks of itself.
+    // Uses the address at which the issuer answered, whichever address the issuer announces.
     let first = (enrolled.issuer, enrolled.issuer_address);
     let others = announced.into_iter().filter(|(id, _)| *id != first.0);
     let members = std::iter::once(first.clone()).chain(others).collect();

@@ -108,7 +108,7 @@ pub(crate) async fn run(args: DashboardArgs, context: &Context) -> CliResult {
             oidc::allow(&AllowAccount { name, subject, role: role.map(Role::from) }, context).await
         }
         DashboardCommand::Enable { mut port, mut names, oidc } => {
-            // First, because it is the most likely to be refused.
+            // Single sign-on comes first, because it is the most likely to be refused.
             if let Some(message) = oidc.apply(context).await? {
                 context.printer.say(&message);
                 if let Some(old) = client.dashboard().await?.settings {

@@ -65,7 +65,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
     }
     let client = context.client();
     let status = match (client.status().await, context.remote()) {
-        // Without the agent, the checks would call its port and its state problems.
+        // Without the agent, the checks would report the agent's port and state as problems.
         (Err(error), _) if matches!(error, ClientError::Denied { .. }) => return Err(error.into()),
         (Err(error), Some(_)) => return Err(error.into()),
         (Err(error), None) if !HAS_AGENT => return Err(error.into()),
@@ -112,7 +112,7 @@ pub(crate) async fn run(args: DoctorArgs, context: &Context) -> CliResult {
     summarize(&findings, untested, context)
 }
 
-/// Checks this machine if it is given, and the cluster if there is an `agent` that belongs to one.
+/// Checks this machine if it is given, and the cluster if `agent` belongs to one.
 async fn check(
     local: Option<&Subject>,
     agent: Option<&Status>,
@@ -148,7 +148,7 @@ async fn check(
     hosts.retain(|finding| {
         finding.host.as_ref() != Some(name) || own.iter().all(|own| own.check != finding.check)
     });
-    // Agents of 0.1.0 do not recognize their own socket. One that answers is listening.
+    // Agents of 0.1.0 do not recognize their own socket. An agent that answers is listening.
     hosts.retain(|finding| finding.check != "port" || finding.verdict != Verdict::Warning);
     let nodes = nodes?;
     let mut findings: Vec<Finding> =
@@ -167,7 +167,7 @@ async fn check(
     Ok(findings)
 }
 
-/// Repairs what is safe to repair, and reports each change. Returns those that failed.
+/// Repairs what is safe to repair, and reports each change. Returns the repairs that failed.
 async fn fix(
     local: Option<&Subject>,
     member: Option<&Status>,

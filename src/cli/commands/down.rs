@@ -139,7 +139,7 @@ pub(crate) async fn remove(
     Ok(Outcome::Done)
 }
 
-/// Waits until the hosts have deleted the volumes of an app, and names those that stay.
+/// Waits until the hosts have deleted the volumes of an app, and names the volumes that stay.
 async fn await_deletion(
     app: &AppName,
     deadline: Instant,

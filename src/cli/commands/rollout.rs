@@ -120,7 +120,8 @@ async fn decide(
     let wait = Wait::from_flags(args.detach, args.timeout);
     let aborts = order == RolloutOrder::Abort;
     let applied = match apply(context, &client, request, wait).await {
-        // The rollback was requested, so it is not an error. After a timeout, it may be that of an earlier update.
+        // The rollback was requested, so it is not an error. After a timeout, the rollback may belong to an earlier
+        // update.
         Err(error)
             if aborts
                 && error.kind == Kind::User

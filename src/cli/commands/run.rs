@@ -185,7 +185,7 @@ pub(crate) async fn run(args: RunArgs, global: ProjectArgs, context: &Context) -
         }
         let shown = match context.dialect {
             Dialect::Muster => name,
-            // Scripts pass it on to `docker`.
+            // Scripts pass the name on to `docker`.
             Dialect::Compose => given_name.unwrap_or_else(|| {
                 let replica = ReplicaId { app, service: run.name.clone(), index: run.run };
                 let is_job = run.name == request.of;

@@ -144,7 +144,7 @@ enum Pull {
     Never,
 }
 
-/// Deploys the services, but leaves new and changed ones stopped.
+/// Deploys the services, but leaves new and changed services stopped.
 pub(super) async fn without_starting(
     common: CommonArgs,
     timeout: Duration,
@@ -302,7 +302,7 @@ async fn bring_up(args: UpArgs, global: ProjectArgs, context: &Context) -> CliRe
     let wait = if args.wait { wait } else { wait.for_dialect(context.dialect) };
     let app = request.revision.app.clone();
     let first = (before.is_none() && !args.no_start).then(|| request.revision.clone());
-    // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
+    // Scripts rely on the exit code, and scripts that read the JSON also rely on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
     let applied = match wait {
         Wait::Ready(limit) if returns_early && !args.wait && !context.json => {

@@ -39,7 +39,7 @@ struct VolumeRow {
     external: bool,
     services: Vec<ServiceName>,
     hosts: BTreeSet<String>,
-    /// The folder that it stands in for.
+    /// The folder that the volume stands in for.
     #[serde(skip_serializing_if = "Option::is_none")]
     folder: Option<String>,
     #[serde(skip)]

@@ -224,7 +224,7 @@ impl RemoteCluster {
         self.refresh_after(REFRESH_INTERVAL).await
     }
 
-    /// The same with another maximum age of the list.
+    /// Like `refresh`, with another maximum age of the list.
     pub(crate) async fn refresh_after(self: &Arc<Self>, age: Duration) -> Result<(), CliError> {
         let Some(remote) = self.remote().clone().filter(|_| self.token.is_none()) else {
             return Ok(());

@@ -24,7 +24,7 @@ fn public_service<'d>(detail: &'d AppDetail, replica: &ReplicaView) -> Option<&'
     (is_tcp && !(service.ports.is_empty() && service.urls.is_empty())).then_some(service)
 }
 
-/// Returns such replicas that are at most `age` old.
+/// Returns the replicas with closed ports that are at most `age` old.
 fn replicas(detail: &AppDetail, age: Duration) -> impl Iterator<Item = &ReplicaView> {
     detail.replicas.iter().filter(move |it| {
         it.past.listens_nowhere()
@@ -46,7 +46,7 @@ pub(super) fn may_be_outdated(detail: &AppDetail, waited: Duration) -> bool {
     waited < PROBE_DELAY && detail.replicas.iter().any(is_outdated)
 }
 
-/// Describes each such replica that is at most `age` old.
+/// Describes each replica with closed ports that is at most `age` old.
 pub(super) fn complaints(detail: &AppDetail, age: Duration) -> Vec<ErrorMessage> {
     let complaint = |replica: &ReplicaView| {
         let ports =

@@ -52,7 +52,7 @@ pub(crate) struct DesiredApp {
     pub(crate) monitored: BTreeSet<ServiceName>,
     /// See [`TranslatedProject::source`].
     pub(crate) source: Option<AppSource>,
-    /// Whether it was loaded while no agent was running, and so without stored variables.
+    /// Whether the app was loaded while no agent was running, and so without stored variables.
     pub(crate) is_offline: bool,
     /// See [`TranslatedProject::inactive`].
     pub(crate) inactive: BTreeSet<ServiceName>,

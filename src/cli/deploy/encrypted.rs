@@ -8,7 +8,7 @@ use muster_compose::secrets::first_secret;
 ///
 /// # Errors
 ///
-/// If there is one.
+/// If a service uses any.
 pub(crate) fn reject(loaded: &Loaded) -> Result<(), CliError> {
     let project = &loaded.project;
     if let Some(path) = muster_translate::encrypted_file(project) {

@@ -18,7 +18,7 @@ pub(crate) struct ExitRules {
     pub(crate) exit_code_from: Option<ServiceName>,
     /// Services to wait for; empty means all.
     pub(crate) services: BTreeSet<ServiceName>,
-    /// Services whose completion others wait for. Their successful exit does not stop the others.
+    /// Services whose completion other services wait for. Their successful exit does not stop the app.
     pub(crate) awaited: BTreeSet<ServiceName>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct ExitRules {
 pub(crate) struct Exit {
     pub(crate) replica: ReplicaId,
     pub(crate) code: i64,
-    /// Whether it will restart.
+    /// Whether the container will restart.
     pub(crate) restarts: bool,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct ExitTracker {
     rules: ExitRules,
     /// Runs that had ended before the command began, or that are in `all`.
     known: BTreeSet<Run>,
-    /// Replicas that had ended before, and do not run again because others of their service are running.
+    /// Replicas that had ended before, and do not run again because other replicas of their service are running.
     already_exited: BTreeSet<ReplicaId>,
     all: Vec<Exit>,
 }
@@ -66,7 +66,7 @@ impl ExitTracker {
         }
     }
 
-    /// Returns the containers that have exited since the last call, failed ones first.
+    /// Returns the containers that have exited since the last call, failed containers first.
     pub(crate) fn observe(&mut self, detail: &AppDetail) -> Vec<Exit> {
         let mut new: Vec<Exit> = Vec::new();
         for replica in detail.replicas.iter().filter(|replica| replica.current) {
@@ -130,7 +130,7 @@ impl ExitTracker {
                 || is_new())
     }
 
-    /// Returns true if the exit code of the command is that of a container.
+    /// Returns true if the exit code of the command is a container's exit code.
     pub(crate) fn sets_exit_code(&self) -> bool {
         self.rules.exit_code_from.is_some() || self.rules.on_exit != OnExit::Continue
     }
@@ -173,13 +173,13 @@ fn run(replica: &ReplicaView) -> Run {
 /// Returns the exit of a container that is not running.
 fn exit(detail: &AppDetail, replica: &ReplicaView) -> Option<Exit> {
     let service = detail.services.iter().find(|service| service.service == replica.replica.service);
-    // Otherwise, it is only waiting for its dependencies.
+    // Otherwise, the replica is only waiting for its dependencies.
     let stays_stopped = service.and_then(|service| service.held).is_some_and(Held::is_stopped);
     let restarts = match replica.phase {
         _ if replica.held.is_some_and(Held::is_stopped) && stays_stopped => false,
         _ if replica.past.stopped_by_hand => false,
         Some(Phase::Completed) => false,
-        // Without an exit code, it could not be started.
+        // Without an exit code, the container could not be started.
         Some(Phase::Failed) if replica.exit_code.is_some() => false,
         Some(Phase::Backoff) => true,
         Some(

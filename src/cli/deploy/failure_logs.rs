@@ -15,14 +15,14 @@ use muster_model::{AppName, Health, Phase, ServiceName};
 
 /// Number of lines for each container. A stack trace often follows the message.
 const TAIL_LINES: u32 = 20;
-/// Maximum number of containers. Others usually have the same problem.
+/// Maximum number of containers. Further containers usually have the same problem.
 const CONTAINERS_MAX: usize = 3;
 /// Maximum time to read the lines of a container, whose host may be down.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Start of the hints of [`logs_hint`].
 const LOGS_HINT: &str = "check its output with";
 
-/// Returns how to read the output of a service, or that of its removed containers.
+/// Returns how to read the output of a service, or of its removed containers.
 pub(crate) fn logs_hint(app: &AppName, service: &ServiceName, is_removed: bool) -> String {
     let previous = if is_removed { " --previous" } else { "" };
     format!("{LOGS_HINT} `muster logs{previous} -p {app} {service}`")
@@ -40,7 +40,7 @@ pub(crate) fn failed_replicas(detail: &AppDetail) -> impl Iterator<Item = &Repli
     })
 }
 
-/// Adds the last lines of failed containers to an error. If there are none, it drops the hints to read them.
+/// Adds the last lines of failed containers to an error. If there are none, drops the hints to read them.
 pub(crate) async fn with_logs(
     mut error: CliError,
     client: &Client,

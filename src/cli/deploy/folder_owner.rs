@@ -18,14 +18,14 @@ pub(super) struct Project<'p> {
     pub(super) translation: &'p Translation,
     pub(super) source: &'p AppSource,
     pub(super) folder: &'p Path,
-    /// Whether only some of its services are selected.
+    /// Whether only some of the project's services are selected.
     pub(super) is_partial: bool,
 }
 
 /// The project on a laptop whose folders became the volumes of an app.
 struct Owner {
     directory: String,
-    /// The home folder of its user, if that is known.
+    /// The home folder of the project's user, if that is known.
     home: Option<String>,
     /// When the app was last changed.
     changed: SystemTime,
@@ -41,7 +41,7 @@ impl Owner {
             return Ok(directory.map(|directory| Self { directory, home: None, changed }));
         }
         let source = match client.source(app, CURRENT_SOURCE).await {
-            // Whoever may not read it may not change the app either.
+            // A client that may not read the source may not change the app either.
             Err(error) if error.is_forbidden() => None,
             Err(_) if is_from_git(app, client).await? => None,
             // An older version may have kept no source.

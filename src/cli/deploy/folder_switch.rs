@@ -212,7 +212,7 @@ fn switches(old: &Revision, wanted: &DesiredApp) -> Vec<Switch> {
 struct AnonymousVolume<'a> {
     service: &'a ServiceName,
     target: &'a String,
-    /// The names that it could have in Docker.
+    /// The names that the volume could have in Docker.
     names: Vec<String>,
 }
 

@@ -171,7 +171,7 @@ pub(crate) async fn send(
 pub(crate) struct CopiedFolders(Vec<String>);
 
 impl CopiedFolders {
-    /// Marks them as copied in the plan, which would otherwise report their new volumes as existing data.
+    /// Marks the folders as copied in the plan, which would otherwise report their new volumes as existing data.
     pub(crate) fn mark(&self, preview: &mut PlanPreview) {
         for change in preview.changes.iter_mut().filter(|it| self.0.contains(&it.subject)) {
             "copied from this machine".clone_into(&mut change.reason);
@@ -211,7 +211,7 @@ async fn find<'w>(
     let mut found = Vec::new();
     for (folder, volume) in folders {
         let is_used = current.iter().flat_map(|current| current.volumes.values());
-        // While a copy is incomplete, it has another name.
+        // While a copy is incomplete, the volume has another name.
         let is_whole = is_there(&volume) && !is_there(&format!("{volume}.incoming"));
         let exists = is_whole || is_used.into_iter().any(|spec| spec.name == volume);
         let path = PathBuf::from(&folder.path);

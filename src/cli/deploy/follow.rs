@@ -47,7 +47,7 @@ pub(crate) enum Until<'a> {
     Serving(&'a BTreeSet<ServiceName>),
     /// All replicas are ready, and have proven stable.
     Ready,
-    /// The same after a change that updates no service. An update that was rolled back before is not its failure.
+    /// Like `Ready`, after a change that updates no service. An earlier rollback does not count as a failure.
     Settled,
     /// All containers have been started.
     Started,
@@ -238,8 +238,8 @@ pub(crate) async fn follow(
     }
 }
 
-/// Returns the command of the next revision if agents have made all later ones: to apply `volume protect`, for example to
-/// a new anonymous volume, or to undo an update with a snapshot.
+/// Returns the command of the next revision, if all later revisions were made by agents. Agents make revisions to apply
+/// `volume protect`, for example to a new anonymous volume, or to undo an update with a snapshot.
 async fn automatic_successor(
     client: &Client,
     Goal { app, submitted, .. }: &Goal<'_>,
@@ -321,8 +321,8 @@ fn evaluate(
     (detail.settled || serves).then_some(Ok(()))
 }
 
-/// Returns a message if all replicas are running and only being monitored. Waits below a second are
-/// not worth one.
+/// Returns a message if all replicas are running and only being monitored. Waits below a second are not worth a
+/// message.
 fn monitoring_message(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
     let seconds = detail.watched_ms?.div_ceil(1_000);
     let message = format!("all replicas are running; watching them for {seconds} s");

@@ -1,5 +1,5 @@
 //! `muster up` in the foreground: prints the output of the containers until they exit, and stops them when the user
-//! interrupts it or one of them exits. [`super::exits`] decides when it ends.
+//! interrupts the command or one container exits. [`super::exits`] decides when the command ends.
 
 mod options;
 
@@ -286,8 +286,8 @@ impl<'c> AppWatcher<'c> {
         }
     }
 
-    /// Ends after another command has removed the app. That is a failure if the app had not started, or if the exit
-    /// code was to be that of a container.
+    /// Ends after another command has removed the app. The removal is a failure if the app had not started, or if a
+    /// container was to supply the exit code.
     fn on_removed(&self, exits: &ExitTracker) -> Result<Event, CliError> {
         if self.bars.is_some() || exits.sets_exit_code() {
             return Err(follow::removed_error(&self.app));
@@ -346,7 +346,7 @@ impl Signals {
 
     async fn next(&mut self) {
         let (interrupt, terminate) = &mut self.0;
-        // Both are cancel-safe.
+        // Both branches are cancel-safe.
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}

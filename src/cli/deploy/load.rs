@@ -144,7 +144,7 @@ pub(crate) fn load_with_stored(
     load_with_options(args, services, stored, context).map(|(loaded, _)| loaded)
 }
 
-/// Also returns the options that it has used.
+/// Loads a project, and also returns the options that were used.
 fn load_with_options(
     args: &ProjectArgs,
     services: &[String],
@@ -213,7 +213,7 @@ pub(crate) fn load_uninterpolated(
     Ok(loaded)
 }
 
-/// Does the same without messages. Returns `None` after an error.
+/// Loads the Compose file without printing messages. Returns `None` after an error.
 pub(crate) fn try_load_raw(skip: Skip, args: &ProjectArgs) -> Option<Uninterpolated> {
     let options = LoadOptions { skip, ..options(args).ok()? };
     muster_compose::load_uninterpolated(&options, true).ok()
@@ -398,7 +398,7 @@ fn location_suffix(places: &LocationIndex<'_>, path: &str) -> String {
 ///
 /// # Errors
 ///
-/// If it was created by a newer version of muster, and this one would lose a part of it.
+/// If the revision was created by a newer version of muster, and this version would lose part of it.
 pub(crate) fn edit_revision(current: &SealedRevision) -> Result<Revision, CliError> {
     Ok(edits::open(current)?)
 }

@@ -45,7 +45,7 @@ pub(super) fn reject_local_data(revision: &Revision, context: &str) -> Result<()
 ///
 /// # Errors
 ///
-/// If one is a path that this machine has, or is in the current folder.
+/// If a mount is a path that this machine has, or is in the current folder.
 pub(crate) fn reject_local_mounts(mounts: &[Mount], context: &str) -> Result<(), CliError> {
     let here = std::env::current_dir()?;
     for mount in mounts {

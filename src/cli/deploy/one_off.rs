@@ -1,5 +1,5 @@
-//! Makes `muster run` use the Compose file as it is now. If the service differs from the deployed one, the app gets a job
-//! with its container until the next `up`.
+//! Makes `muster run` use the Compose file as it is now. If the service differs from the deployed service, the app gets
+//! a job with its container until the next `up`.
 
 use super::desired::DesiredApp;
 use super::submit::{Wait, apply};

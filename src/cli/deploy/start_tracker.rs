@@ -9,7 +9,7 @@ use crate::errors::CliError;
 use muster_api::{AppDetail, ReplicaView};
 use muster_model::{AppName, Health, Phase, ReplicaId};
 
-/// Time without progress after which a command stops waiting for containers that depend on a failing one.
+/// Time without progress after which a command stops waiting for containers that depend on a failing container.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The start of an app's containers.
@@ -66,7 +66,7 @@ fn is_waiting(replica: &ReplicaView) -> bool {
     replica.phase.is_none() && replica.host.is_empty()
 }
 
-/// Returns true if others may start as soon as this replica has made progress.
+/// Returns true if other replicas may start as soon as this replica has made progress.
 fn is_progressing(replica: &ReplicaView) -> bool {
     match replica.phase {
         Some(Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping) => true,
@@ -115,7 +115,7 @@ mod tests {
             assert_eq!(after(STALL_TIMEOUT), expected, "{detail:?}");
             assert_eq!(after(Duration::ZERO), None, "{detail:?}");
         }
-        // It may have failed long ago, and is tried again.
+        // The dependency may have failed long ago, and is tried again.
         let detail = AppDetail { failed: true, ..detail(failed, waiting()) };
         assert_eq!(result(&mut StartTracker::default(), &detail, Duration::ZERO), Some(false));
     }

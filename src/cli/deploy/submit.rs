@@ -24,7 +24,7 @@ pub(crate) enum Wait {
     Ready(Duration),
     /// Until all containers have been started, or the time is over.
     Started(Duration),
-    /// Not at all.
+    /// Do not wait.
     No,
 }
 
@@ -190,7 +190,7 @@ pub(crate) async fn apply_until(
 ///
 /// # Errors
 ///
-/// If it is refused.
+/// If the revision is refused.
 pub(crate) async fn submit(
     context: &Context,
     client: &Client,

@@ -57,12 +57,12 @@ impl WaitArgs {
         follow_current(context, app, Until::Ready, Some(self.timeout)).await
     }
 
-    /// Waits, unless detached, until the users of `volumes` run. Each has its name in Docker, and its host. `from` is
-    /// the host that they have to leave.
+    /// Waits, unless detached, until the users of `volumes` run. Each volume is given by its Docker name and its host.
+    /// `from` is the host that the volumes have to leave.
     ///
     /// # Errors
     ///
-    /// If one of them fails, the app is gone, or the time is over.
+    /// If one of the services fails, the app is gone, or the timeout expires.
     pub(crate) async fn until_running(
         &self,
         app: &AppName,
@@ -89,7 +89,7 @@ impl WaitArgs {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct VolumeUsers {
     all: BTreeSet<VolumeUser>,
-    /// The host that they have to leave.
+    /// The host that the volumes have to leave.
     from: Option<String>,
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct VolumeUsers {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct VolumeUser {
     service: ServiceName,
-    /// Number of the replica, if the volume belongs to a single one.
+    /// Number of the replica, if the volume belongs to a single replica.
     index: Option<u32>,
     /// Host of the volume.
     host: String,
@@ -133,7 +133,7 @@ impl VolumeUsers {
 
     /// Returns the result if waiting is over. `detail` has only the replicas that this [includes](Self::includes).
     pub(crate) fn result(&self, detail: &AppDetail, app: &AppName) -> Option<Result<(), CliError>> {
-        // The last report of a failed host says nothing about the new one.
+        // The last report of a failed host says nothing about the new host.
         if detail.replicas.iter().any(|replica| self.must_move(replica)) {
             return None;
         }

@@ -87,11 +87,12 @@ pub(crate) async fn attach(
     }
 }
 
-/// Waits until a run has started or ended. With `may_queue`, also returns if it has to wait for its turn or for a host.
+/// Waits until a run has started or ended. With `may_queue`, also returns if the run has to wait for its turn or for a
+/// host.
 ///
 /// # Errors
 ///
-/// If its data is missing, it is removed, or the cluster does not respond.
+/// If the run's data is missing, the run is removed, or the cluster does not respond.
 pub(crate) async fn await_start(
     context: &Context,
     client: &Client,
@@ -111,7 +112,7 @@ pub(crate) async fn await_start(
             checked = Instant::now();
             let replica = client.app(app).await?.replicas.into_iter().find(|it| it.replica == id);
             if let Some(ReplicaView { missing_data: Some(_), reason, .. }) = replica {
-                // Otherwise, it would start unexpectedly once the data is back.
+                // Otherwise, the run would start unexpectedly once the data is back.
                 client
                     .forget_run(&ForgetRun { app: id.app, name: id.service, run: run.run })
                     .await?;
@@ -128,7 +129,8 @@ pub(crate) async fn await_start(
     }
 }
 
-/// Connects the terminal to a run that has started, until it ends. If that is no longer possible, prints its output.
+/// Connects the terminal to a run that has started, until it ends. If attaching is no longer possible, prints the run's
+/// output.
 ///
 /// # Errors
 ///
@@ -185,7 +187,7 @@ async fn next_event(lines: &mut Option<BoxStream<Result<LogLine, ApiError>>>) ->
         tokio::time::sleep(POLL_INTERVAL).await;
         return Event::Poll;
     };
-    // Both are cancel-safe: `next` consumes nothing when it is dropped.
+    // Both branches are cancel-safe: `next` consumes nothing when it is dropped.
     let line = tokio::select! {
         line = stream.next() => line,
         () = tokio::time::sleep(POLL_INTERVAL) => return Event::Poll,

@@ -50,7 +50,7 @@ pub(crate) async fn print(
     Ok(Outcome::Done)
 }
 
-/// Prints the output of replicas. After an interruption, it continues where it stopped.
+/// Prints the output of replicas. After an interruption, continues where the output stopped.
 pub(crate) struct Output<'c> {
     context: &'c Context,
     client: Client,

@@ -184,7 +184,7 @@ impl<'p> Progress<'p> {
         ((self.name)(replica), replica.current)
     }
 
-    /// Returns all replicas, or those that are not ready first if there are too many.
+    /// Returns all replicas, or if there are too many, a selection that prefers unready replicas.
     fn select_visible<'r>(&self, replicas: &'r [ReplicaView]) -> Vec<&'r ReplicaView> {
         let mut chosen: Vec<&ReplicaView> = replicas.iter().collect();
         if chosen.len() > BARS_MAX {

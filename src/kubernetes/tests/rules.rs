@@ -187,7 +187,7 @@ fn bind_mounts_are_classified_by_content() {
     assert_eq!(object(&objects, "ConfigMap/web-init")["data"]["a-b.sql"], json!("select 1;"));
     object(&objects, "PersistentVolumeClaim/data-c2bbd0");
     object(&objects, "PersistentVolumeClaim/big-b183f5");
-    // Somebody calls it in a file.
+    // The port is known because a mounted file calls `api` on it.
     assert_eq!(object(&objects, "Service/api").pointer("/spec/ports/0/port"), Some(&json!(9000)));
     assert!(notes.iter().any(|note| note.reason.contains("/etc/localtime")));
     let volumes = object(&objects, "Deployment/web").pointer(&format!("{POD}/volumes")).unwrap();
@@ -432,7 +432,7 @@ fn init_step_of_a_disabled_service_becomes_a_job() {
     assert!(web.contains("{{- if .Values.profiles.shop }}") && web.contains("name: migrate"));
     let claim = file("data-persistentvolumeclaim").unwrap();
     assert!(!claim.contains("profiles"), "either needs it: {claim}");
-    // With the profile on for good there is one.
+    // With the profile enabled for good, the step gets no separate job.
     let (objects, _) = super::objects(&all);
     assert!(!objects.contains_key("Job/migrate"));
 }

@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         let mut remarks = KeyNotes { path: at("traefik."), notes };
         let n_notes = remarks.notes.all().len();
         let mut found = self.traefik.read(service, &self.names, &self.budget, &mut remarks);
-        // Labels for both describe the same addresses, and one of them could protect less.
+        // Labels for both proxies describe the same addresses, and one of them could protect less.
         if found.is_empty() && remarks.notes.all().len() == n_notes {
             remarks.path = at("caddy");
             let shared = (&self.caddy, &self.budget);

@@ -16,7 +16,7 @@ enum Place {
     Volume,
 }
 
-/// Adds a note for each such key. Skips the top level, where arbitrary `x-` keys hold YAML anchors.
+/// Adds a note for each misspelt or misplaced key. Skips the top level, where arbitrary `x-` keys hold YAML anchors.
 pub(crate) fn add_notes(project: &Project, notes: &mut Notes) {
     for (name, service) in &project.services {
         let path = format!("services.{name}");

@@ -13,10 +13,10 @@ use muster_compose::project::Project;
 use muster_compose::secrets::has_ciphertext;
 use muster_model::{is_system_path, is_within};
 
-/// Maximum number of entries of a mounted folder that are searched, from the top. It may hold a photo library.
+/// Maximum number of entries of a mounted folder that are searched, from the top. The folder may hold a photo library.
 const SEARCHED_MAX: usize = 500;
 
-/// Returns the plaintext of a file of a service, or `None` if the service gets it as it is. If it cannot be decrypted,
+/// Returns the plaintext of a file of a service, or `None` if the service gets the file unchanged. If decryption fails,
 /// refuses the key `setting`.
 pub(crate) fn decrypt(
     scope: &mut Scope<'_>,

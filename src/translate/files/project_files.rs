@@ -155,7 +155,7 @@ impl ProjectFiles {
             .any(|other| other != source && is_within(source, other) && self.is_local(other))
     }
 
-    /// Returns false for a path such as `/` if it means that of a host, which does not contain the project.
+    /// Returns false for a path such as `/` if it means a host's own path, which does not contain the project.
     fn is_local(&self, path: &str) -> bool {
         !self.remote || !is_os_path(path) || is_within(path, &self.top)
     }

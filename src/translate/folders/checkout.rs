@@ -1,5 +1,6 @@
 //! Decides which volume a folder of a Git checkout is. A folder of the app itself is named after the app, and any other
-//! after the repository, so that all its apps get the same one. An app always keeps the data that it has.
+//! folder after the repository, so that all apps of the repository get the same volume. An app always keeps the data
+//! that it has.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -24,11 +25,11 @@ const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".empty"];
 pub struct RepositoryFolder {
     /// Name of the volume in Docker.
     pub volume: String,
-    /// Whether it is in the folder of the app.
+    /// Whether this folder is inside the app's folder.
     pub is_own: bool,
-    /// Hash of its files in the commit; empty if it has none.
+    /// Hash of the folder's files in the commit; empty if it has none.
     pub content: String,
-    /// The same for the commit that filled the volume, or whose changes a user has taken care of.
+    /// Like `content`, for the commit that filled the volume, or whose changes a user has taken care of.
     pub filled: String,
 }
 
@@ -47,7 +48,7 @@ pub type RepositoryFolders = BTreeMap<String, RepositoryFolder>;
 pub struct Checkout {
     /// The top of the repository.
     pub(crate) root: String,
-    /// An otherwise empty folder above it. Paths in it are relative ones that leave the repository.
+    /// An otherwise empty folder above the checkout. Paths in this folder are relative paths that leave the repository.
     pub(super) top: String,
     /// Identifies the repository and its branch. `None` if the app may not share folders.
     repository: Option<String>,
@@ -199,7 +200,7 @@ impl Checkout {
         // Apps in the same folder are instances of one project, such as staging and production.
         let theirs = Vec::from_iter(self.others(app).filter(|(_, at, _)| at == path));
         let is_instance = is_own && theirs.iter().any(|(_, _, folder)| folder.is_own);
-        // The folder's own app has the data that the others mean.
+        // The folder's own app has the data that the other apps mean.
         let shared = theirs.iter().min_by_key(|(_, _, folder)| !folder.is_own);
         let name = match (shared.filter(|_| !is_instance), &self.repository) {
             (Some((_, _, theirs)), _) => theirs.volume.clone(),

@@ -12,13 +12,13 @@ use muster_model::{clean_path, is_within, relative_to};
 /// Details of a [`super::Folder`] from Git.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GitFolder {
-    /// Its path from the top of the repository.
+    /// The folder's path from the top of the repository.
     pub place: String,
-    /// What the cluster stores about it, without the hashes.
+    /// What the cluster stores about the folder, without the hashes.
     pub record: RepositoryFolder,
     /// User and group of a service that writes to it, unless that is root.
     pub owner: Option<(u32, u32)>,
-    /// Files in it that are also mounted on their own in the same place, and so arrive with each commit.
+    /// Files in the folder that are also mounted on their own in the same place, and so arrive with each commit.
     pub shipped: Vec<String>,
 }
 

@@ -107,7 +107,7 @@ fn app_keeps_its_volume_when_the_repository_or_its_folder_changes() {
 #[test]
 fn data_of_older_versions_stays_in_use() {
     let mut lab = Repository::new();
-    // They gave `../../media` the key of `./media`, and mounted the paths above the repository.
+    // Older versions gave `../../media` the key of `./media`, and mounted the paths above the repository.
     let old = lab.data("shop", "./media:/a, /m/git/shop/files/db:/b, /m/data:/c");
     lab.known.clear();
     let mounts = "../../media:/a, ../../../files/db:/b, ../../../../../data:/c";

@@ -77,7 +77,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Compares all containers of a project with its file. `hashes` are those of the services in the file.
+    /// Compares all containers of a project with its file. `hashes` are the hashes of the services in the file.
     pub(super) fn of(
         containers: &[ComposeContainer],
         revision: &Revision,

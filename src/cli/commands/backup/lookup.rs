@@ -64,7 +64,8 @@ impl Lookup {
         Ok(Self { client, app, revision, snapshots })
     }
 
-    /// Splits `VOLUME/PATH` after the longest start that names a volume. Without one, all of it counts as the volume.
+    /// Splits `VOLUME/PATH` after the longest start that names a volume. Without such a prefix, the whole text counts
+    /// as the volume.
     ///
     /// # Errors
     ///
@@ -160,7 +161,7 @@ impl Lookup {
         Ok(names.first().map(|name| (*name).clone()))
     }
 
-    /// Returns the newest matching snapshot. Those of this cluster come before those of others.
+    /// Returns the newest matching snapshot. Prefers this cluster's snapshots to those of other clusters.
     fn newest(&self, volume: &str, wanted: &Wanted, cluster: &str) -> Result<&Snapshot, CliError> {
         let names = self.revision.as_ref().map(|revision| revision.volume_names(volume, 0, None));
         let names = names.filter(|names| names.len() == 1).unwrap_or_default();
@@ -208,7 +209,7 @@ impl Wanted {
 }
 
 impl Found {
-    /// Returns its address in the API.
+    /// Returns the file's address in the API.
     pub(crate) fn location(&self) -> BackupPath {
         BackupPath { snapshot: self.snapshot.id.clone(), path: self.path.clone() }
     }
@@ -234,7 +235,7 @@ pub(crate) async fn running_revision(
     Ok(revision.filter(|it| it.intent == Intent::Run && it.unfinished_restore().is_none()))
 }
 
-/// Reads `--at` as a time. An id can look like one, so a snapshot with this id takes precedence.
+/// Reads `--at` as a time. An id can look like a time, so a snapshot with this id takes precedence.
 pub(crate) fn until(at: Option<&str>) -> Option<u64> {
     args::parse_time(at?).ok()
 }

@@ -30,7 +30,8 @@ install "$previous" "$path.previous" && mv "$path.new" "$path" || exit
 restart "$@"
 "#;
 
-/// Puts the previous binary back. It may be unable to read encrypted state, so the present one decrypts it first.
+/// Puts the previous binary back. That binary may be unable to read encrypted state, so the current binary decrypts the
+/// state first.
 const ROLLBACK_SCRIPT: &str = r#"
 [ -x "$path.previous" ] || { echo "error: there is no previous binary" >&2; exit 1; }
 systemctl stop muster
@@ -48,7 +49,7 @@ mv "$path.previous" "$path" || exit
 restart "$@"
 "#;
 
-/// The unit of a package only needs a restart; that of `agent install` is written again, with the same options.
+/// The unit of a package only needs a restart; the unit of `agent install` is written again, with the same options.
 const RESTART_SCRIPT: &str = r#"
 restart() {
   if [ -e /etc/systemd/system/muster.service ]; then "$path" agent install "$@"
@@ -85,7 +86,7 @@ pub(crate) struct UpgradeArgs {
 #[derive(Debug, Serialize)]
 struct UpgradedHost {
     machine: String,
-    /// Whether it was changed, or would be with `--dry-run`.
+    /// Whether the host was changed, or would be with `--dry-run`.
     changed: bool,
 }
 
@@ -153,7 +154,7 @@ struct Host {
     options: String,
     /// `None` with `--back`.
     new: Option<Binary>,
-    /// Whether it has the new binary already.
+    /// Whether the host has the new binary already.
     is_current: bool,
 }
 

@@ -37,7 +37,7 @@ pub(super) async fn run(
     Ok(Outcome::Done)
 }
 
-/// Prints the Compose files. The others may have passwords.
+/// Prints the Compose files. The other files may have passwords.
 fn print(source: &AppSource, context: &Context) -> Result<(), CliError> {
     let files = source.files.iter().filter(|(_, file)| file.kind == SourceKind::Compose);
     let files: Vec<_> = files.collect();

@@ -14,7 +14,7 @@ use crate::ui::show::{self, Column};
 use muster_api::{AccountView, AllowAccount, SetOidc};
 use muster_model::Role;
 
-/// The issuer that turns it off.
+/// The issuer that turns single sign-on off.
 const NONE: &str = "none";
 
 #[derive(Debug, clap::Args)]

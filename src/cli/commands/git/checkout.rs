@@ -217,7 +217,7 @@ fn check_mounts(revision: &Revision, job: &CheckoutJob) -> Result<(), CliError> 
         MountSource::Bind { path, .. } => Some(path.clone()),
         MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
     });
-    // Above `top` are the folder of this checkout, and that of all checkouts.
+    // Above `top` are the folder of this checkout, and the folder of all checkouts.
     let n_up = if job.top.is_some() && job.jail.is_none() { 2 } else { 0 };
     let all = folders::top(job).ancestors().nth(n_up).unwrap_or(&job.root);
     let all = clean_path(&all.to_string_lossy());
@@ -256,8 +256,8 @@ fn check_large_files(
     Ok(())
 }
 
-/// Keeps the agent from preferring paths of this host. It only does that for a revision without a host, and which host
-/// polls must make no difference.
+/// Keeps the agent from preferring paths of this host. The agent only prefers them for a revision without a host, and
+/// which host polls must make no difference.
 async fn hide_local_files(wanted: &mut DesiredApp, client: &Client) -> Result<(), CliError> {
     if let Some(host) = client.status().await?.host {
         wanted.translation.revision.origin.host = host;

@@ -36,7 +36,7 @@ pub(super) async fn list(context: &Context) -> CliResult {
     let monorepos = if_found(context.client().monorepos().await)?.unwrap_or_default();
     for monorepo in &monorepos {
         let url = &monorepo.url;
-        // Otherwise, its apps have it.
+        // If the monorepo has apps, they show the error.
         if let Some(error) = monorepo.error.as_ref().filter(|_| monorepo.apps.is_empty()) {
             context.printer.warn(&format!("`{url}`: {}", error.lines().next().unwrap_or_default()));
         }

@@ -78,7 +78,7 @@ struct Candidate<'m> {
     machine: &'m Machine,
     facts: MachineFacts,
     steps: Vec<Step>,
-    /// `None` if it already is a host.
+    /// `None` if the machine already is a host.
     binary: Option<Binary>,
 }
 
@@ -224,7 +224,7 @@ async fn add(
     for (line, result) in lines.into_iter().zip(&results) {
         line.finish(result);
     }
-    // Otherwise, the context could not reach the new hosts if the first one failed within the next hour.
+    // Otherwise, the context could not reach the new hosts if the first host failed within the next hour.
     if let Some(remote) = created.as_ref().or(context.elsewhere.as_ref())
         && let Err(error) = remote.refresh_after(Duration::ZERO).await
     {

@@ -75,7 +75,7 @@ pub(crate) struct MachineFacts {
     pub(crate) has_systemd: bool,
     /// Version of Docker; empty if it does not run, and `None` if it is not installed.
     pub(crate) docker: Option<String>,
-    /// Whether it has Docker's engine, but not the `docker` command.
+    /// Whether the machine has Docker's engine, but not the `docker` command.
     pub(crate) lacks_docker_cli: bool,
     pub(crate) unsupported_docker: Option<Unsupported>,
     pub(crate) has_nft: bool,
@@ -93,7 +93,7 @@ pub(crate) struct MachineFacts {
     pub(crate) listening: Vec<u16>,
     /// Whether agent state exists but the agent does not respond, so its cluster membership is unknown.
     pub(crate) has_silent_agent: bool,
-    /// The hosts of its cluster, if it has one.
+    /// The hosts of the machine's cluster, if it has one.
     pub(crate) nodes: Vec<Node>,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct LsArgs {
 struct NodeUsage {
     #[serde(flatten)]
     node: Node,
-    /// `None` if it is unknown.
+    /// `None` if unknown.
     usage: Option<MachineUsage>,
 }
 

@@ -1,4 +1,4 @@
-//! Runs the setup steps on a machine and reports the current one.
+//! Runs the setup steps on a machine and reports the current step.
 
 use std::net::SocketAddr;
 

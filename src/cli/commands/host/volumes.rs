@@ -61,8 +61,8 @@ impl Moves {
         })
     }
 
-    /// Moves all volumes that keep replicas on a drained host, one after the other, to the `targets` that the plan has shown.
-    /// Reports those that cannot move.
+    /// Moves all volumes that keep replicas on a drained host, one after the other, to the `targets` that the plan has
+    /// shown. Reports the volumes that cannot move.
     ///
     /// # Errors
     ///
@@ -94,8 +94,8 @@ impl Moves {
         }
     }
 
-    /// Returns the moves that keep the anonymous volumes of single replicas. They come before the drain, which would start
-    /// these replicas elsewhere without their data.
+    /// Returns the moves that keep the anonymous volumes of single replicas. These moves come before the drain, which
+    /// would start these replicas elsewhere without their data.
     pub(super) async fn of_anonymous_volumes(
         self,
         plan: &mut HostPlan,

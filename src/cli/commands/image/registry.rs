@@ -128,8 +128,8 @@ fn request(login: &RegistryLogin, known: &[StoredView]) -> Result<StoreRequest, 
     Ok(StoreRequest { name, content, labels, replace })
 }
 
-/// Stores the logins of `docker login` on this machine for the registries of an app's images, unless the cluster has
-/// one. Logins that expire are used where they are issued.
+/// Stores the logins of `docker login` on this machine for the registries of an app's images, unless the cluster has a
+/// login. Logins that expire are used where they are issued.
 pub(crate) async fn share(
     revision: &Revision,
     client: &Client,

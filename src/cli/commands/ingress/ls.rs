@@ -111,7 +111,7 @@ fn report_state(all: &WebAddressesView, context: &Context) {
     for reason in withheld.collect::<BTreeSet<_>>() {
         printer.warn(reason);
     }
-    // Those of added certificates are listed with them.
+    // Problems of added certificates are listed with those certificates.
     let others = all.sites.iter().filter(|site| site.certificate != CertificateOrigin::Own);
     let problems = others.filter_map(|site| {
         let retry = site.retry.map(|at| format!("; next attempt at {}", show::time(at)));

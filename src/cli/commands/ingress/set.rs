@@ -91,7 +91,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         off: args.off,
     };
     if request.dns_provider.is_some() || request.wildcards.is_some() {
-        // An agent without this call would store the other settings, and ignore these.
+        // An agent without this call would store the other settings, and ignore the new settings.
         context.client().middlewares().await?;
     }
     context.set_interrupt_hint("the settings may be stored; check with `muster ingress ls`");

@@ -93,7 +93,7 @@ impl Source for App<'_> {
     }
 
     async fn inventory(&self) -> Result<Inventory> {
-        // A killed command may have left one.
+        // A killed command may have left helpers behind.
         self.has_helpers.set(true);
         Ok(inventory::read(&self.context.client(), &self.name).await?)
     }

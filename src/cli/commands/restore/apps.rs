@@ -152,7 +152,7 @@ fn print_plan(
     Ok(())
 }
 
-/// Waits for all restored apps at once. Returns those that do not become ready, with the reason.
+/// Waits for all restored apps at once. Returns the apps that do not become ready, with the reason.
 async fn await_services<'r>(
     restored: &'r AppsRestored,
     options: &Options,

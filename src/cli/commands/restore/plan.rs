@@ -26,7 +26,7 @@ pub(super) fn name(volume: &RestoredVolume) -> String {
     show::backed_up_volume(&volume.volume, &volume.snapshot.apps)
 }
 
-/// Prints the table of a plan. It is the result of a dry run, and otherwise a message.
+/// Prints the table of a plan. The table is the result of a dry run, and otherwise a message.
 pub(super) fn print_table(
     columns: &[Column<'_>],
     rows: &[Vec<String>],
@@ -57,7 +57,7 @@ pub(super) fn print_volumes(
     Ok(())
 }
 
-/// Lists the earlier snapshots of volumes, and those doubts about the chosen ones that no `other` message has.
+/// Lists the earlier snapshots of volumes, and any doubts about the chosen snapshots that no `other` message has.
 pub(super) fn print_alternatives(
     volumes: &[&RestoredVolume],
     other: &[&String],

@@ -7,7 +7,7 @@ use crate::errors::CliError;
 use crate::ui::show;
 use muster_api::{DatabaseState, DatabaseSync, ProtectionPlan};
 
-/// Time for a refusal to go away. It may be from before the command, such as that there is no witness.
+/// Time for a refusal to go away. The refusal may predate the command, for example one about a missing witness.
 const REFUSAL_GRACE: Duration = Duration::from_secs(4);
 /// Time for a session to begin once there is a copy.
 const BEHIND_GRACE: Duration = Duration::from_secs(10);

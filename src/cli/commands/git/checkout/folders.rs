@@ -1,5 +1,5 @@
-//! The folders of a checkout that are volumes: finds those that the app has, notices when a commit changes their files,
-//! and prepares the content of new ones.
+//! The folders of a checkout that are volumes: finds the app's volumes, notices when a commit changes their files, and
+//! prepares the content of new volumes.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -64,7 +64,7 @@ pub(super) async fn rename_warning(
         return Ok(None);
     }
     let (sources, all) = (client.git_sources().await?, client.volumes().await?);
-    // An app that is down still has its data, and one that runs may have it on a host that does not respond.
+    // An app that is down still has its data, and a running app may have its data on a host that does not respond.
     let views = all.hosts.iter().flat_map(|host| &host.volumes);
     let mut apps = BTreeSet::from_iter(views.filter_map(|view| view.volume.app.clone()));
     apps.extend(client.apps().await?.into_iter().map(|summary| summary.app));
@@ -159,8 +159,8 @@ fn hash(job: &CheckoutJob, path: &Path, shipped: &[String]) -> io::Result<String
     Ok(HEXLOWER.encode(&hash.finalize()[..HASH_BYTES]))
 }
 
-/// Gives new volumes the owner of their service, and has those that other apps may mount created before the app is
-/// submitted, so that these apps find their host. Works on copies, because other apps use the same checkout.
+/// Gives new volumes the owner of their service. Volumes that other apps may mount are created before the app is
+/// submitted, so that those apps find the host. Works on copies, because other apps use the same checkout.
 pub(super) async fn prepare(
     job: &CheckoutJob,
     translation: &mut Translation,
