@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 /// Lines of a file that are neither blank nor tests.
 const LINES_MAX: usize = 400;
 
-/// Such lines of a crate.
+/// Lines of a crate that are neither blank nor tests.
 const CRATE_LINES_MAX: usize = 35_000;
 
 /// The crates that `muster` re-exports. Each of their public paths is a promise, so the list never grows.
 const RE_EXPORTED: &str = "agent api cli compose dashboard docker doctor ingress kubernetes logic model \
                            network runtime swarm translate";
 
-/// Files that may be longer, each with its reason. One that no longer is must leave the list.
+/// Files that may be longer, each with its reason. A file that is no longer too long must leave the list.
 const LONG_FILES: &[(&str, &str)] = &[
     ("src/reconcile/lib.rs", "the diff of one host is one table of cases"),
     ("src/gossip/membership.rs", "one state machine; its handlers share every field"),

@@ -267,7 +267,7 @@ fn lost_cluster_is_restored_and_people_keep_access() {
         assert_eq!(new.run("configs show shared").stdout, "very secret");
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
         wait_until("the web service", || n_ready(&new, "web") == 2);
-        // Its data may come back with the old host, so it must not start with an empty volume.
+        // The database's data may come back with the old host, so the database must not start with an empty volume.
         let reason = "`shop_data` is on `one`, which is not responding";
         wait_until(reason, || db_wait_reason(&new).contains(reason));
         assert_eq!(n_ready(&new, "db"), 0);
@@ -277,7 +277,7 @@ fn lost_cluster_is_restored_and_people_keep_access() {
         let old = nodes.iter().find(|node| !node.this).unwrap();
         new.succeeds(&format!("host forget --yes {} --force", old.id));
         wait_until("the database", || n_ready(&new, "db") == 1);
-        // It survives a restart and admits new hosts.
+        // The restored cluster survives a restart and admits new hosts.
         new.stop();
         new.start();
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");

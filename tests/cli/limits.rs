@@ -55,7 +55,7 @@ fn expansion_bomb_is_rejected_in_bounded_memory() {
         (services(500, "hostname: '{{range 999}}{{$.Task.Slot}}{{end}}', scale: 9", ""), "256 MiB"),
     ] {
         sandbox.write("compose.yaml", &file);
-        // Both translate in the same way, so `plan` only gets some of the files.
+        // Both commands translate in the same way, so `plan` only gets some of the files.
         let is_planned = ["at most 10000 replicas", "at most 64 MiB"].contains(&message);
         for command in ["check"].into_iter().chain(is_planned.then_some("plan")) {
             let child = sandbox.run_by("prlimit", &["--data=200000000"], command).spawn().unwrap();

@@ -1,5 +1,5 @@
 //! Facts about a program, one per line, and the tables of facts that each release wrote. A later version may add facts
-//! but must keep the old ones.
+//! but must keep the old facts.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ pub(crate) fn released(release: &str, name: &str) -> PathBuf {
 
 /// Returns the lines that `facts` lacks from a table of these releases, each after the name of its file.
 ///
-/// The table of a release only has the lines that those before it in `releases` do not have.
+/// The table of a release only has the lines that the releases before it in `releases` do not have.
 pub(crate) fn missing(releases: &[&str], table: &str, facts: &Facts) -> Vec<String> {
     if let Some(recorded) = recording() {
         let earlier = releases.iter().take_while(|release| **release != recorded);

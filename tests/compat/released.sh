@@ -74,7 +74,7 @@ cmd_record() {
   cp -r "$COMPAT" "$SOURCE/tests/compat"
   # The tests in tests/compat use it.
   cp "$REPOSITORY/tests/cli/harness.rs" "$SOURCE/tests/cli/harness.rs"
-  # These record nothing, and use names from later releases.
+  # These modules record nothing, and use names from later releases.
   sed -i -E '/^mod (library|machine|state);$/d' "$SOURCE/tests/compat/main.rs"
   sed -i '/ProjectRole/d' "$SOURCE/tests/compat/routes.rs"
   MUSTER_COMPAT_RECORD=$RELEASE in_source test --locked --package muster --test compat -- --test-threads=1 \

@@ -29,7 +29,8 @@ fn every_route_is_there_for_those_who_could_ask() {
     assert!(!paths.is_empty(), "there are no routes");
     let runtime = Runtime::new().unwrap();
     let backend = FakeBackend::new();
-    // Without any role, a member is refused before the body is read. The releases refused every valid one after that.
+    // Without any role, a member is refused before the body is read. The releases refused every valid body after
+    // reading it.
     backend.state().roles.insert("other".into(), muster::model::ProjectRole::Deployer);
     let agent = router(Arc::new(backend), CancellationToken::new());
     let mut facts = Facts::new();

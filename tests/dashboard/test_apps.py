@@ -125,7 +125,7 @@ class Apps(LabTest):
         button(page, "Update notes").click()
         confirm(page, "1 to replace", "Update")
         self.expect_served(page, "new")
-        # It fails if anything would change.
+        # `plan` fails if anything would change.
         muster("plan", "-p", "notes", folder=self.folder)
 
     def test_a_docker_run_command_is_deployed_stopped_started_and_removed(self) -> None:

@@ -167,7 +167,7 @@ class Prometheus(App):
     name, port, complaint = "prometheus", 9090, "statik_configs"
 
     def request(self, path: str, *options: object) -> str:
-        # It answers 503 while it replays its log.
+        # Prometheus answers 503 while it replays its log.
         return super().request(path, "--retry", 5, *options).removeprefix("Service Unavailable")
 
     def write(self, note: str) -> None:

@@ -102,7 +102,7 @@ cmd_disk() { # HOST MOUNT_POINT ACTION [MEGABYTES]
         cmd_exec "$host" umount --lazy "$at"
       fi
       rm -f "$disk.plugged" ;;
-    # It ends with an error once the disk is full.
+    # `dd` ends with an error once the disk is full.
     fill) cmd_exec "$host" dd if=/dev/zero of="$at/.lab-filler" bs=4k conv=fsync status=none 2>/dev/null || true ;;
     free) cmd_exec "$host" rm -f "$at/.lab-filler" ;;
     read-only) echo lab >"/sys/fs/ext4/$(basename "$(loop_device "$host" "$at")")/trigger_fs_error" ;;

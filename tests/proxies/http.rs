@@ -16,7 +16,7 @@ pub(crate) struct Request {
     /// The client's address on the loopback interface.
     pub(crate) from: Ipv4Addr,
     pub(crate) is_secure: bool,
-    /// How it reaches muster. The other proxy gets it directly.
+    /// How the request reaches muster. The other proxy gets it directly.
     pub(crate) via: Via,
     pub(crate) method: &'static str,
     pub(crate) host: String,
@@ -109,7 +109,8 @@ impl Request {
 }
 
 impl Response {
-    /// Returns true if it redirects to the same host with HTTPS, for another reason than the middleware `moved`.
+    /// Returns true if the response redirects to the same host with HTTPS, for another reason than the middleware
+    /// `moved`.
     pub(crate) fn redirects_to(&self, request: &Request) -> bool {
         let host = request.host.split(':').next().unwrap().to_lowercase();
         self.text.contains(&format!("location: https://{host}/")) && !self.text.contains("/new/")

@@ -43,10 +43,10 @@ struct Listeners {
 
 /// A proxy to compare with.
 trait Peer {
-    /// Returns labels for it.
+    /// Returns labels for the peer.
     fn generate(rng: &mut Rng, backends: &Backends) -> Labels;
 
-    /// Replaces its configuration, and returns once that applies.
+    /// Replaces the peer's configuration, and returns once the new configuration applies.
     fn apply(&mut self, labels: &Labels) -> Listeners;
 }
 
@@ -71,11 +71,11 @@ impl Choose for Rng {
 enum Outcome {
     BothServe,
     BothRefuse,
-    /// They differ for a reason that `muster check` gave.
+    /// The proxies differ for a reason that `muster check` gave.
     Explained,
     /// muster serves what the proxy refuses.
     Exposed,
-    /// muster does not serve it as the proxy does, and did not say so.
+    /// muster does not serve the request as the proxy does, and did not say so.
     Unexplained,
 }
 

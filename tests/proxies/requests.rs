@@ -81,7 +81,7 @@ pub(crate) fn generate(rng: &mut Rng, has_https: bool) -> Request {
 }
 
 impl Request {
-    /// Chooses its way to muster, and what its client claims about itself.
+    /// Chooses the request's way to muster, and what its client claims about itself.
     pub(crate) fn add_proxy(&mut self, rng: &mut Rng) {
         self.via = rng.pick(&[Via::Direct, Via::Direct, Via::Proxy, Via::Tunnel]);
         let claims =

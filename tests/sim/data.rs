@@ -77,7 +77,8 @@ pub(crate) enum Shared {
     Volume,
     /// Each app also has its own volume, and `volume protect` covers all three.
     Folder,
-    /// The same, but another service of `Shop` mounts the folder, so that its data is only one set if it is merged.
+    /// A shared folder, but another service of `Shop` mounts the folder, so that its data is only one set if it is
+    /// merged.
     FolderOfOtherService,
 }
 
@@ -175,7 +176,7 @@ struct Ledger {
     confirmed: Writes,
     /// The last write in a standby copy whose source was removed. It must stay on some disk.
     rescued: Option<u32>,
-    /// Whether a command is deleting it.
+    /// Whether a command is deleting the data.
     is_deleting: bool,
     /// The number of the last takeover.
     n_takeovers: u64,

@@ -43,7 +43,7 @@ fn count(test: &str, case: &str) -> Work {
     assert!(stdout.contains("1 passed"), "{case}: {}\n{stdout}\n{message}", output.status);
     let number_after = |label: &str| -> u64 {
         let (_, rest) = stderr.split_once(label).expect("libmemusage prints it");
-        // It prints in colour.
+        // libmemusage prints in colour.
         let rest = rest.trim_start_matches("\x1b[0m").trim_start();
         rest.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap()
     };
@@ -57,8 +57,8 @@ fn current_case() -> String {
     std::env::var(CASE_VARIABLE).expect("`count` sets it")
 }
 
-/// Does what a host does with a revision: plans it, derives names, plans again, plans its removal, and starts
-/// its replicas. Returns the number of those that were placed.
+/// Does what a host does with a revision: plans it, derives names, plans again, plans its removal, and starts its
+/// replicas. Returns the number of replicas that were placed.
 fn deploy_and_remove(revision: Revision) -> usize {
     let mut core = hosts(N_HOSTS);
     let revision = SealedRevision::new(revision);

@@ -71,7 +71,7 @@ pub(crate) fn failures(run: &mut Run) {
     assert_eq!(run.world.host_of("notes"), None);
     expect_reason(run, from, "failing over after 20 s");
     run.expect_failover("notes", from);
-    // Its new host cannot measure the silence any more, and still has to start it.
+    // The replica's new host cannot measure the silence any more, and still has to start the replica.
     let to = run.world.host_of("notes").expect("it runs");
     run.world.power_off(to);
     run.world.power_on(to);
@@ -143,7 +143,7 @@ pub(crate) fn two_hosts(run: &mut Run) {
     let id = run.world.hosts[from].id.clone();
     run.world.event(1 - from, Event::Removed(id));
     run.expect_failover("notes", from);
-    // It returns without a network, unaware of its removal.
+    // The old host returns without a network, unaware of its removal.
     run.world.power_on(from);
     run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(run.world.host_of("notes"), Some(1 - from));

@@ -171,7 +171,7 @@ fn chaos_by(step: Duration, run: &mut Run) {
     run.deploy(&shop_with_standby(true, "last"), "after everything was mended");
 }
 
-/// With two hosts, promotion is manual. The old host must not start its services before it learns of it.
+/// With two hosts, promotion is manual. The old host must not start its services before it learns of the promotion.
 pub(crate) fn promoted(run: &mut Run) {
     let from = setup(run, true);
     let other = 1 - from;
@@ -181,7 +181,7 @@ pub(crate) fn promoted(run: &mut Run) {
     let to = run.world.hosts[other].id.clone();
     run.world.event(other, Event::Promoted(VOLUME.to_owned(), to));
     run.expect_failover("db", from);
-    // It comes back without a network.
+    // The old host comes back without a network.
     run.world.partition(&[from], &[other]);
     run.world.power_on(from);
     run.world.run_for(Duration::from_secs(60));

@@ -153,7 +153,7 @@ pub(crate) fn both_fail_in_turn(run: &mut Run) {
     let is_released = |world: &World| world.postgres.confirmed.len() > before;
     run.expect_within(STALL_MAX, "commits are not released", is_released);
     run.world.power_off(writer);
-    // What the others have received from that host may be lost. What they have recorded is not.
+    // What the other hosts have received from that host may be lost. What they have recorded is not.
     for other in run.world.others(writer).into_iter().filter(|other| *other != standby).skip(1) {
         run.world.power_off(other);
         run.world.power_on(other);

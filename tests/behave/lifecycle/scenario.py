@@ -89,7 +89,7 @@ class Scenario:
             elif deployed is None and step != "run":
                 return False
             elif step == "restart" and deployed and deployed.mistake == "closed-port":
-                # It would wait for ten minutes, and has no option for that.
+                # `restart` would wait for ten minutes, and has no option for that.
                 return False
             elif step.startswith("down"):
                 deployed = None

@@ -74,7 +74,7 @@ fn deployer_works_in_one_app_and_sees_no_other() {
 fn member_sees_the_reduced_protection_of_its_own_database_only() {
     isolated(|| {
         let host = Host::initialized();
-        // It never starts, so its host cannot find out that it is no database.
+        // `db` never starts, so its host cannot find out that it is not a database.
         let file = "services:\n  first: {image: 'nginx:1.27'}\n  db: {image: 'nginx:1.27', \
                     depends_on: {first: {condition: service_completed_successfully}}, \
                     volumes: ['data:/var/lib/postgresql/data']}\n\

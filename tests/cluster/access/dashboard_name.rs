@@ -9,7 +9,7 @@ use crate::support::{Cluster, CommandOutput, LONG_TIMEOUT, SHORT_TIMEOUT, releas
 
 const NAME: &str = "muster.public.org";
 const FLOATING: &str = "10.77.0.50";
-/// Not the default, which members could not publish anyway.
+/// Not the default port, which members could not publish anyway.
 const PORT: u16 = 9443;
 
 /// An external client that only trusts `ca.pem`.

@@ -64,7 +64,7 @@ const OPEN: [&str; 7] = [
     "-HHost:open.test 203.0.113.12",
     "-HHost:open.test [2001:db8::11]",
 ];
-/// Those that only work without a restriction: private, link-local and on-link addresses, the hosts, and a site for
+/// Requests that only work without a restriction: private, link-local and on-link addresses, the hosts, and a site for
 /// the LAN.
 const CLOSED: [&str; 11] = [
     "192.168.77.1:8000",

@@ -108,7 +108,7 @@ fn never_working(cluster: &Cluster) {
     project.run("MUSTER down").success();
 }
 
-/// It migrates for much longer than its check tolerates.
+/// The service migrates for much longer than its check tolerates.
 fn slow_start(cluster: &Cluster) {
     let file = r#"services:
   web:
@@ -131,7 +131,7 @@ volumes: { data: }
     assert_eq!(project.run("V=2 MUSTER exec -T web cat /data/starts").success(), "1\n2");
 }
 
-/// It serves until it has finished its work, and has to stop before its successor starts.
+/// The service serves until it has finished its work, and has to stop before its successor starts.
 fn slow_stop(cluster: &Cluster) {
     let file = r#"services:
   web:

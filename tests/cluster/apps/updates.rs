@@ -263,7 +263,7 @@ fn row_46_next_up_resumes_an_interrupted_one() {
     let running = || cluster.spread(&HOSTS, "idle").values().sum::<usize>();
     cluster.spawn_in("h1", "up", &folder, &[MUSTER, "up"]);
     wait_for("the first replica runs", LONG_TIMEOUT, || running() > 0);
-    // It may have ended in the meantime, on a fast machine.
+    // `up` may have ended in the meantime, on a fast machine.
     if cluster.is_running("h1", "up") {
         cluster.control(&["stop", "h1", "up", "KILL"]);
     }

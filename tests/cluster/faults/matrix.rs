@@ -107,7 +107,7 @@ fn row_04_hung_engine_blocks_nothing() {
         let nodes = cluster.nodes("h2");
         nodes.iter().any(|node| node.name == "h2" && node.engine_version.is_empty())
     });
-    // Its agent still responds, counts as alive, and accepts changes.
+    // The host's agent still responds, counts as alive, and accepts changes.
     cluster.await_alive("h1", 3);
     up(&cluster, "h2", 8);
     wait_for("the others run what is new", LONG_TIMEOUT, || {

@@ -351,7 +351,7 @@ fn remove_host_with_data(machines: &Machines) {
         }
         assert!(!machines.run("MUSTER host ls").success().contains("drain"), "nothing was changed");
     };
-    // Without the volume, its constraint still ties it to h1.
+    // Without the volume, the service's constraint still ties it to h1.
     up(&STATEFUL_APP.replace("'data:/data'", ""));
     assert_refused("`store/db/1` cannot leave");
 

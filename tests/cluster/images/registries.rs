@@ -69,7 +69,7 @@ fn one_login_works_on_all_hosts() {
     cluster.muster("h1", &["image", "registry", "logout", REGISTRY]).success();
     assert_eq!(cluster.muster_in("h1", &folder, &["up"]).code, 1, "the login is gone");
 
-    // `up` shares the login of whoever runs it.
+    // `up` shares the login of the user who runs it.
     let up = cluster.shell("h1", &folder, "DOCKER_CONFIG=$PWD/docker MUSTER up");
     let message = "stored your login for `127.0.0.1:5000` in the cluster";
     up.assert_exit(0, message);

@@ -9,7 +9,7 @@ use muster::api::{AppDetail, Liveness, Node};
 
 use super::{CommandOutput, LONG_TIMEOUT, Lab, SHORT_TIMEOUT, repository_file, wait_for};
 
-/// The binary under test. It lies in the repository, which every host sees.
+/// The binary under test. The file is in the repository, which every host sees.
 pub(crate) const MUSTER: &str = env!("CARGO_BIN_EXE_muster");
 
 /// The label by which containers of a Service are found.

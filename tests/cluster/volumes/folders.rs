@@ -534,7 +534,7 @@ fn move_of_shared_data_is_cancelled_by_moving_it_back_or_by_down() {
     run(&format!("docker rm -f reader && cd {leader} && MUSTER up")).success();
     assert_eq!(n_running("h2"), 0);
     for host in ["h2", "h1"] {
-        // It is refused until both apps have settled.
+        // The move is refused until both apps have settled.
         wait_for("the data has moved", LONG_TIMEOUT, || {
             run(&format!("MUSTER volume mv --replace --timeout 60s shop_data {host}")).code == 0
         });

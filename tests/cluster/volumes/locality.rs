@@ -8,7 +8,7 @@ use muster::api::PlanPreview;
 
 use crate::support::{Cluster, HOSTS, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
-/// Its volumes have no names; the image declares `/own`.
+/// An app whose volumes have no names; the image declares `/own`.
 const DIARY: &str = "services:
   diary:
     image: diary:1
@@ -266,7 +266,7 @@ fn check_shared_mount_failover(cluster: &Cluster) {
     mount("h1");
     mount("h2");
     let text = notes("one").replace(FOLDER, SHARE).replace("notes", "files");
-    // Otherwise, it is a single writer, which takes a minute to fail over.
+    // Otherwise, the service is a single writer, which takes a minute to fail over.
     let text = text + "    deploy: {update_config: {order: start-first}}\n";
     cluster.up("h1", "files", &text, &[]);
     let first = cluster.host_of("files");
@@ -303,7 +303,7 @@ fn check_data_on_dead_host(cluster: &Cluster) {
     output.assert_exit(0, message);
     assert_eq!(cluster.spread(&["h1", "h2"], "notes").len(), 0);
 
-    // It is back with its data.
+    // The host is back with its data.
     cluster.boot("h3");
     wait_for("the new version runs with the data", LONG_TIMEOUT, || {
         let starts = starts(cluster);

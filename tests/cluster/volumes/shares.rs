@@ -7,7 +7,7 @@ use crate::support::{Cluster, LONG_TIMEOUT, holds_for, wait_for};
 
 const SHARE: &str = "/var/lib/muster/nas";
 
-/// Notes when it starts and stops. It takes a moment to stop, as a database does.
+/// A service that notes when it starts and stops. It takes a moment to stop, as a database does.
 const WRITER: &str = "services:
   writer:
     image: busybox:1

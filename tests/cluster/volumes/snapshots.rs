@@ -306,7 +306,7 @@ fn service_restarts_after_a_power_cut_during_backup() {
     let cluster = Cluster::with_images(1, &["busybox:1", RESTIC]);
     let folder = setup(&cluster, STUBBORN);
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
-    // It ignores the signal, so Docker waits for ten seconds.
+    // The service ignores the signal, so Docker waits for ten seconds.
     wait_for("the service is being stopped", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", "shop").map(|app| app.replicas).unwrap_or_default();
         replicas.iter().any(|replica| replica.phase == Some(Phase::Stopping))

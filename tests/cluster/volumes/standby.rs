@@ -50,7 +50,7 @@ fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<SyncRound> {
 #[track_caller]
 fn await_round(cluster: &Cluster, hosts: &[&str]) {
     let before = rounds(cluster, hosts).len();
-    // One may be running.
+    // An update may already be running.
     wait_for("two updates of the copy", LONG_TIMEOUT, || {
         rounds(cluster, hosts).len() >= before + 2
     });

@@ -96,7 +96,7 @@ fn failed_migration_loses_no_confirmed_row() {
     shop.await_writes();
     assert_eq!(shop.missing(), BTreeSet::new());
 
-    // It only passes on the real rows, and takes effect once.
+    // The migration only passes on the real rows, and takes effect once.
     let checked = "MIGRATION='SELECT 1 / count(*) FROM log; CREATE TABLE tags ()'";
     shop.run(&format!("{checked} MUSTER up --rehearse --snapshot"))
         .assert_exit(0, "the rehearsal passed");

@@ -32,11 +32,11 @@ pub(crate) struct Agent {
 /// What interrupts a step after one of its writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mishap {
-    /// Its host loses power.
+    /// The agent's host loses power.
     PowerCut,
-    /// The other host of its move loses power.
+    /// The other host of the move loses power.
     PeerPowerCut,
-    /// Its agent crashes and restarts.
+    /// The agent crashes and restarts.
     Crash,
     /// The agent of the other host does.
     PeerCrash,
@@ -49,7 +49,7 @@ impl Mishap {
         [Self::PowerCut, Self::PeerPowerCut, Self::Crash, Self::PeerCrash, Self::BadDisk];
 }
 
-/// The steps that an agent is taking. They end with it.
+/// The steps that an agent is taking. They end when the agent ends.
 #[derive(Default)]
 pub(crate) struct Steps {
     running: BTreeMap<String, (Agent, Coroutine)>,

@@ -60,15 +60,15 @@ pub(crate) struct Postgres {
 /// A bug of the agent that the invariant has to find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bug {
-    /// It releases commits without waiting for the end to be recorded.
+    /// The agent releases commits without waiting for the end to be recorded.
     ReleasesEarly,
-    /// It releases them once the end is recorded, even after a takeover.
+    /// The agent releases commits once the end is recorded, even after a takeover.
     IgnoresTakeovers,
 }
 
 #[derive(Debug)]
 struct Server {
-    /// Id and start time of its container.
+    /// Id and start time of the server's container.
     run: (String, i64),
     /// Number of takeovers before its start.
     number: u64,
@@ -93,9 +93,9 @@ struct Link {
 #[derive(Debug, Default)]
 struct Sender {
     incarnation: u64,
-    /// The session that it has begun.
+    /// The session that the sender has begun.
     own: Option<u64>,
-    /// The last stage that it has seen, and since when.
+    /// The last stage that the sender has seen, and since when.
     stage: Option<(SyncStage, Moment)>,
 }
 

@@ -17,7 +17,7 @@ type Leases = BTreeMap<(String, HostId), Lease>;
 pub(crate) struct SimWitness {
     pub(crate) is_used: bool,
     pub(crate) leases: Leases,
-    /// Hosts that do not reach it.
+    /// Hosts that do not reach the witness.
     pub(crate) cut: BTreeSet<usize>,
     /// Whether each step of a round takes up to 4 s.
     pub(crate) is_slow: bool,

@@ -46,7 +46,7 @@ pub(crate) struct SimHost {
     pub(crate) address: SocketAddr,
     pub(crate) subnet: Ipv4Net,
     pub(crate) former_subnets: Vec<Ipv4Net>,
-    /// Whether it renumbers on a subnet conflict. Older versions do not.
+    /// Whether the host renumbers on a subnet conflict. Older versions do not.
     pub(crate) yields_subnet: bool,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) availability: Availability,
@@ -63,26 +63,26 @@ pub(crate) struct SimHost {
     pub(crate) is_disk_full: bool,
     pub(crate) writes: WriteTracker,
     pub(crate) steps: Steps,
-    /// What its next core ignores.
+    /// What the host's next core ignores.
     pub(crate) quarantine: BTreeSet<Suspect>,
     pub(crate) engine: FakeHost,
     /// The machine has power.
     pub(crate) powered: bool,
     /// Wall clock offset in seconds.
     pub(crate) clock_skew: i64,
-    /// Milliseconds that its monotonic clock counts per second.
+    /// Milliseconds that the host's monotonic clock counts per second.
     pub(crate) clock_rate: u64,
     pub(crate) network: Option<Arc<Endpoints>>,
-    /// The endpoints that its kernel has applied.
+    /// The endpoints that the host's kernel has applied.
     pub(crate) applied_network: Option<Arc<Endpoints>>,
     pub(crate) names: Arc<NameTable>,
-    /// Hosts whose connections it rejects.
+    /// Hosts whose connections the host rejects.
     pub(crate) refused: BTreeSet<HostId>,
-    /// When it made plans, within the last second.
+    /// When the host made plans, within the last second.
     planned: Vec<Moment>,
-    /// When its timer fires. Earlier timers with a different deadline are ignored.
+    /// When the host's timer fires. Earlier timers with a different deadline are ignored.
     wake_at: Moment,
-    /// When its engine is polled next.
+    /// When the host's engine is polled next.
     pub(crate) poll_at: Moment,
     /// The highest generation of each replica ever created here, with its container.
     pub(crate) created: BTreeMap<ReplicaId, (Generation, String)>,
@@ -501,7 +501,7 @@ impl World {
                     *bytes += length + packets * crate::weight::PACKET_OVERHEAD;
                 }
                 let size = super::network::size(&message);
-                // Messages must survive serialization. When it is skipped, hosts share the parsed data.
+                // Messages must survive serialization. When serialization is skipped, hosts share the parsed data.
                 let message = if self.bug.is_some() || self.fault_counts.events.is_multiple_of(16) {
                     let bytes = serde_json::to_vec(&message).unwrap();
                     let size_range = size / 3..size * 3;

@@ -147,8 +147,8 @@ fn is_watched(world: &World) -> bool {
     apps.any(|app| app.watched.contains(&"web".into()))
 }
 
-/// A new version counts as serving before it has proven stable, and is still undone if it crashes after that. One that
-/// never listens does not count, and neither does a first start without a port.
+/// A new version counts as serving before it has proven stable, and is still undone if it crashes afterwards. A version
+/// that never listens does not count, and neither does a first start without a port.
 pub(crate) fn watched(run: &mut Run) {
     let version = |image: &str, expose: &[&str]| {
         let mut revision = with_update_policy(shop_of(image, REPLICAS, "watched"), policy(0, true));

@@ -110,7 +110,7 @@ fn assert_repository_lacks_the_ca_key(cluster: &Cluster) {
          -ec 'for id in $(restic list snapshots); do restic dump $id /; done'"
     );
     let dump = cluster.shell("h1", &share(cluster), &dump).success();
-    // These show that the search reaches into definitions and settings. The key is that of the sites' CA.
+    // These texts show that the search reaches into definitions and settings. The key is that of the sites' CA.
     for expected in ["xyzzy-1873", "PRIVATE KEY"] {
         assert!(reveals(&dump, expected), "`{expected}` is not in the repository");
     }

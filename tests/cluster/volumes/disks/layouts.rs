@@ -85,7 +85,8 @@ fn mount_point_without_room_gets_neither_a_move_nor_a_failover() {
     mv("h2").assert_exit(3, "enlarge or unmount it");
     app.assert_runs("h1", "big one");
 
-    // These fit by their size, but not by their number, so the install fails. Its remains must not pass for the data.
+    // These files fit by their size, but not by their number, so the install fails. Its remains must not pass for the
+    // data.
     grow(1);
     sh(cluster, "h1", &format!("cd {DATASET} && mkdir many && cd many && seq 3000 | xargs touch"))
         .success();

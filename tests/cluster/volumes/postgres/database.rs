@@ -239,7 +239,7 @@ impl Database {
     pub(super) fn await_copy(&self, host: &str) {
         let n_updates = || self.output_of(host, "agent").matches("updated a standby copy").count();
         let before = n_updates();
-        // One may be running.
+        // An update may already be running.
         wait_for("two updates of the copy", LONG_TIMEOUT, || n_updates() >= before + 2);
     }
 
@@ -283,7 +283,7 @@ impl Database {
             !rows.contains(&commit.number) && self.lost.borrow_mut().insert(commit.number)
         });
         if self.version < 14 {
-            // It has only the extension.
+            // Versions before 14 only have the extension.
             self.sql("SELECT bt_index_check('log_pkey', true)");
         } else {
             self.docker_exec(

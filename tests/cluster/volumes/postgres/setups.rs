@@ -67,7 +67,7 @@ fn copy_gets_in_sync_again_after_maintenance() {
     );
     db.assert_nothing_lost();
 
-    // These go back in time, so the standby has a log that the database must never replay.
+    // These commands go back in time, so the standby has a log that the database must never replay.
     for line in ["MUSTER rollback --with-data --yes", "MUSTER restore --yes"] {
         db.run(line);
         db.await_commits();
