@@ -66,7 +66,7 @@ fn unresponsive(host: &HostPaths) -> Option<Finding> {
             format!("`{host}` at {address} is dead: {error}"),
             format!(
                 "start the host or its agent; if it is gone for good, remove it with `muster host \
-                 rm {host}`"
+                 forget {host}`"
             ),
         ),
         Liveness::Alive | Liveness::Suspect => Finding::problem(

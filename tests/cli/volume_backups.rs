@@ -97,8 +97,8 @@ fn server_keys_come_from_files_and_hosts_without_access_are_listed() {
 fn backup_lists_included_and_excluded_data() {
     let cluster = cluster();
     let table = "\
-VOLUME      HOST    SIZE   NEW   SNAPSHOT
-shop_data   alpha   5MB    1MB   cccc3333
+APP    VOLUME      HOST    SIZE   NEW   ID
+shop   shop_data   alpha   5MB    1MB   cccc3333
 ";
     let left_out = "not included:\n  `/srv/photos` of app `shop`: it is not a volume\n";
     check(&cluster.run("backup run shop"), 0, table, left_out);

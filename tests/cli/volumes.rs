@@ -11,14 +11,17 @@ const FILE: &str =
 fn volumes_are_listed_with_their_apps() {
     let cluster = Cluster::new(FILE);
     cluster.succeeds("up -d");
+    // The age of the fake's backup depends on today's date.
+    let listed = cluster.succeeds("volume ls").stdout;
+    let age = listed.split_whitespace().find(|word| word.ends_with('d')).unwrap();
     let table = "\
 APP    VOLUME   HOST    SIZE   STANDBY COPY   BACKUP
-shop   data     alpha   5MB    none           none
+shop   data     alpha   5MB    none           AGE ago
 
 OTHER VOLUME   HOST    SIZE   STATE
 shop_old       alpha   5MB    unused
 ";
-    check(&cluster.run("volume ls"), 0, table, "");
+    check(&cluster.run("volume ls"), 0, &table.replace("AGE", age), "");
     check(&cluster.run("volume ls -q"), 0, "shop_data\nshop_old\n", "");
     assert_eq!(cluster.json("volume ls --json")["hosts"][0]["volumes"][1]["size"], 5_000_000);
 }

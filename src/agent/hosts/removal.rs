@@ -345,7 +345,7 @@ mod tests {
                 needs_up: false,
                 restore_hint: None,
             };
-            assert_eq!(lost.change("h2").reason.contains("promote data.old-"), is_suggested);
+            assert_eq!(lost.change("h2").reason.contains("recover data.old-"), is_suggested);
         }
     }
 }

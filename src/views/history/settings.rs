@@ -10,17 +10,16 @@ const LISTS: [(&str, &str, &[&str]); 2] = [
     ("ports", "ports", &[".target", ".published", ".protocol", ".mode", ".host_ip"]),
 ];
 
-/// Other keys that the Compose file names differently.
-const RENAMED: [(&str, &str); 2] = [("routes", "x-ingress"), ("secret_variables", "environment")];
-
 /// Longer values, and lists such as a command, are left to `muster diff`.
 const VALUE_LENGTH_MAX: usize = 60;
 
 /// Returns the setting of a service that a key belongs to, such as `volumes` for `mounts./data.read_only`.
-pub(crate) fn setting(key: &str) -> &str {
-    let first = key.split('.').next().unwrap_or(key);
-    let mut names = LISTS.map(|(stored, name, _)| (stored, name)).into_iter().chain(RENAMED);
-    names.find(|(stored, _)| *stored == first).map_or(key, |(_, name)| name)
+pub(crate) fn setting(key: &str) -> String {
+    match key.split('.').next().unwrap_or(key) {
+        "routes" => "x-ingress".to_owned(),
+        stored @ "secret_variables" => key.replacen(stored, "environment", 1),
+        first => LISTS.iter().find(|list| list.0 == first).map_or(key, |list| list.1).to_owned(),
+    }
 }
 
 /// Describes differences briefly, with one text for each mount or port.
@@ -63,7 +62,7 @@ pub fn with_short_mounts(all: &[Difference]) -> Vec<Difference> {
         let text =
             |side: &Option<String>| side.as_ref().map(|_| format!("{source}:{target}{mode}"));
         let Difference { service, key, before, after } = &group[0];
-        let key = setting(key).to_owned();
+        let key = setting(key);
         vec![Difference { service: service.clone(), key, before: text(before), after: text(after) }]
     };
     all.chunk_by(is_same_entry).flat_map(condense).collect()

@@ -34,7 +34,7 @@ impl<'a> Causes<'a> {
         let own = all
             .iter()
             .filter(|difference| difference.service.as_ref() == Some(&then.replica.service));
-        let mut keys: Vec<&str> =
+        let mut keys: Vec<String> =
             own.map(|difference| setting(&difference.key)).filter(|key| !key.is_empty()).collect();
         keys.dedup();
         // The cause may be the network, a volume, or a service that shares its network.

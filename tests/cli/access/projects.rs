@@ -90,7 +90,7 @@ fn member_sees_the_reduced_protection_of_its_own_database_only() {
         });
         for command in ["volume ls", "volume ls --json"] {
             let list = anna.succeeds(command).stdout;
-            assert!(list.contains("declined") && !list.contains("blog"), "{list}");
+            assert!(list.contains("behind") && !list.contains("blog"), "{list}");
         }
         anna.run("ps").assert_exit(0, "warning: the protection is reduced");
     });

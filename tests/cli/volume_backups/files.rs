@@ -86,7 +86,7 @@ fn file_is_restored_in_place_after_confirmation() {
     cluster.run("restore -y --volume data/none").assert_exit(1, "has no `none`");
     assert_eq!(cluster.agent.state().recovery.restored_files, []);
     let restored = cluster.run("restore -y --volume shop_data/./photos/ --at aaaa1111");
-    restored.assert_exit(0, "what it replaced is in volume `shop_data.old-");
+    restored.assert_exit(0, "what it replaced is in the local copy `shop_data.old-");
     let state = cluster.agent.state();
     let at = &state.recovery.restored_files[0].at;
     assert_eq!((at.snapshot.as_str(), at.path.as_str()), ("aaaa1111", "photos"));

@@ -29,6 +29,9 @@ pub(crate) fn not_in_registry(error: &EngineError) -> (String, String) {
                 format!("log in with `muster image registry login {registry}`, and check the name");
             (error.to_string(), hint)
         }
+        EngineError::Unreachable { .. } => {
+            (error.sentence(), "start Docker on that host, and try again".to_owned())
+        }
         error => {
             let hint = "check the name, or load the image on one host with `docker load`; the \
                         others will copy it from there";

@@ -164,7 +164,10 @@ pub(super) async fn resolve(
         && let Some(app) = load::selected_app(project)?
     {
         found.retain(|(_, owner)| **owner == app);
-        let other = folder_owner::other_project(&app, &here, &client).await?;
+        let other = match is_path_name(&name) {
+            true => folder_owner::other_project(&app, &here, &client).await?,
+            false => None,
+        };
         if let Some((other, (name, _))) = other.zip(found.first()) {
             let message = format!("the cluster's `{in_file}` belongs to the project in `{other}`");
             return Err(CliError::user(message)

@@ -111,7 +111,7 @@ fn without_automatic_failover_the_reason_names_the_command() {
     let (cluster, old, n) = failed(true);
     let message = cluster.look(|view| explain(view, &old)).unwrap();
     assert!(
-        message.contains(SHARE) && message.ends_with(&format!("rm --force name{n}`")),
+        message.contains(SHARE) && message.ends_with(&format!("forget --force name{n}`")),
         "{message}"
     );
 }
