@@ -196,7 +196,7 @@ pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Findin
         Some(error) => Finding::warning(
             "dns",
             format!(
-                "the resolver{which} cannot resolve names outside the cluster: `{}` returned {error}",
+                "the resolver{which} cannot resolve names outside the cluster: the query for `{}` failed: {error}",
                 outside.name
             ),
             "check that /etc/resolv.conf on the host names a working resolver; until then, \
@@ -336,7 +336,7 @@ mod tests {
             (Verdict::Problem, "does not resolve a cluster name: nothing is listening there"),
             (
                 Verdict::Warning,
-                "cannot resolve names outside the cluster: `x` returned an empty response",
+                "cannot resolve names outside the cluster: the query for `x` failed: an empty response",
             ),
         ];
         check(Overlay::Direct, change, &expected);

@@ -110,8 +110,11 @@ impl<'a> VolumeMove<'a> {
                 None => format!("`{volume}` is already on host `{to}`"),
             };
         }
-        let names: Vec<&str> = self.moved.volumes.iter().map(MovedVolume::display_name).collect();
-        let names = names.join("`, `");
+        let name = |volume: &MovedVolume| {
+            let folder = self.revision.folder_of_volume(&volume.key);
+            folder.unwrap_or_else(|| volume.display_name().to_owned())
+        };
+        let names = Vec::from_iter(self.moved.volumes.iter().map(name)).join("`, `");
         let others = self.apps.iter().filter(|app| **app != self.revision.app);
         let others: String = others.map(|app| format!(", and app `{app}` moves along")).collect();
         format!("copying `{names}` from host `{from}` to `{to}`; the services keep running{others}")

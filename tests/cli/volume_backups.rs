@@ -14,7 +14,7 @@ fn cluster() -> Cluster {
     );
     cluster.sandbox.write("pass", "a b c\n");
     let set = cluster.run("backup set /mnt/nas --password-file pass");
-    let message = "volumes are backed up to `/mnt/nas`: only with `muster backup run`\n\
+    let message = "volumes are backed up to `/mnt/nas` only with `muster backup run`\n\
                    backups that are kept: 7 daily, 5 weekly, 12 monthly\n\
                    it has backups of `shop`; `muster restore --all` brings them back\n\
                    store the password outside the cluster too; without it, nobody can read the backups\n";
@@ -56,7 +56,7 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
     cluster.sandbox.write("keys", "AWS_ACCESS_KEY_ID=me\n");
     let options = "--env-file keys --schedule @daily --timezone Europe/Berlin --keep-daily 3";
     let set = cluster.run(&format!("backup set /mnt/nas {options}"));
-    let message = "volumes are backed up to `/mnt/nas`: `@daily Europe/Berlin`\n\
+    let message = "volumes are backed up to `/mnt/nas` on the schedule `@daily Europe/Berlin`\n\
                    backups that are kept: 3 daily, 5 weekly, 12 monthly\n";
     check(&set, 0, "", message);
     let settings = cluster.agent.state().backups.clone().unwrap();

@@ -123,10 +123,11 @@ impl LocatedData {
                 hint: Some(format!("once no app needs it, run `muster volume rm {name}`")),
             });
         }
+        let app = &self.0.revision.app;
         for folder in self.0.removal.folders.values() {
             preview.notes.push(Advice {
                 message: format!("`{folder}` is kept, as with Docker Compose"),
-                hint: Some(format!("to delete its data, run `muster volume rm {folder}`")),
+                hint: Some(format!("to delete its data, run `muster volume rm -p {app} {folder}`")),
             });
         }
         for subject in self.0.removal.deleted.iter().map(subject) {

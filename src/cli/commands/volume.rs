@@ -174,7 +174,7 @@ fn finish(removed: &VolumesRemoved, context: &Context) -> Result<(), CliError> {
         context.printer.json(removed)?;
     } else {
         let gone = removed.volumes.iter().filter(|volume| volume.kept.is_none());
-        gone.clone().try_for_each(|volume| context.printer.data(&printer::line(&line(volume))))?;
+        gone.clone().try_for_each(|volume| context.printer.prose(&printer::line(&line(volume))))?;
         context.printer.say(&show::count(gone.count(), "volume"));
     }
     warn_unresponsive(&context.printer, &removed.silent);

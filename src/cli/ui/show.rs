@@ -333,6 +333,11 @@ pub(crate) fn backed_up_volume<'a>(
     folders.find(|folder| folder.starts_with("./")).unwrap_or_else(|| printer::line(name))
 }
 
+/// Lists volumes of an app. Those that stand for folders get the names of these.
+pub(crate) fn volumes_of<'n>(app: &AppName, names: impl IntoIterator<Item = &'n String>) -> String {
+    quoted_list(names.into_iter().map(|name| backed_up_volume(name, [app])))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

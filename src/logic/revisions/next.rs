@@ -210,6 +210,7 @@ fn carry_over_rollouts(
 ) -> Result<(), RevisionError> {
     let plan = state.plan(&requested.app);
     let hashes = requested.container_hashes();
+    let is_rollback = matches!(CommandKind::of(options.command), CommandKind::Rollback { .. });
     for (service, deployment) in &mut requested.deployments {
         let hash = &hashes[service];
         let before = winner.deployments.get(service);
@@ -219,7 +220,10 @@ fn carry_over_rollouts(
         if let Some(before) = before.filter(|_| deployment.placement.offered.is_empty()) {
             deployment.placement.offered.clone_from(&before.placement.offered);
         }
-        deployment.order = before.and_then(|before| before.order);
+        // A canary would keep most replicas on the version that is being undone, even on restored data.
+        let skips_canary = is_rollback && deployment.update.canary.is_some();
+        deployment.order =
+            before.map_or(skips_canary.then_some(RolloutOrder::Promote), |before| before.order);
         let rollout = plan.and_then(|plan| plan.rollouts.get(service));
         let rollout = rollout.filter(|r| r.spec_hash == *hash && r.attempt >= deployment.attempt);
         if let Some(decided) = options.order.filter(|decided| decided.service == *service) {

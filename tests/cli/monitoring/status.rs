@@ -80,7 +80,7 @@ gamma       dead                     dead                     -
 
 problem  hosts: `gamma` at 192.0.2.3:7400 is dead: it is considered dead and was not contacted
          hint: start the host or its agent; if it is gone for good, remove it with `muster host forget gamma`
-warning  dns: the resolver of `beta` at 10.208.16.1 cannot resolve names outside the cluster: `a.root-servers.net` returned response code `Query Refused`
+warning  dns: the resolver of `beta` at 10.208.16.1 cannot resolve names outside the cluster: the query for `a.root-servers.net` failed: response code `Query Refused`
          hint: check that /etc/resolv.conf on the host names a working resolver; until then, containers cannot resolve external names
 ";
     let summary = "error: 6 checks: 1 problem, 1 warning\n";

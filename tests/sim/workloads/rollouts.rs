@@ -299,6 +299,11 @@ pub(crate) fn canary(run: &mut Run) {
         let after = spec(run).expect("all run the same");
         assert_eq!(after == before, !promotes, "{}", run.describe());
     }
+    let newer = setup(run, "next");
+    run.up(&with_update_policy(shop(REPLICAS, "good"), policy), "rollback to 1");
+    run.expect_settled("after a rollback");
+    expect_stage(run, None, "a rollback has no canary");
+    assert_ne!(spec(run).expect("all run the same"), newer, "{}", run.describe());
 }
 
 /// An update that is set to pause on failure waits for a user's decision.

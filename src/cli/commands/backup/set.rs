@@ -156,10 +156,10 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> CliResult {
         return context.finish_with_json(&view);
     }
     let when = match &view.schedule {
-        Some(schedule) => format!("`{schedule}`"),
+        Some(schedule) => format!("on the schedule `{schedule}`"),
         None => "only with `muster backup run`".to_owned(),
     };
-    context.printer.say(&format!("volumes are backed up to `{}`: {when}", view.repository));
+    context.printer.say(&format!("volumes are backed up to `{}` {when}", view.repository));
     context.printer.say(&format!("backups that are kept: {}", describe(view.keep)));
     match args.test_every {
         Some(0) => context.printer.say("backups are only tested with `muster backup check APP`"),

@@ -31,6 +31,11 @@ pub(super) async fn run(
     if is_last_step && context.json {
         context.printer.json(&planned)?;
     } else {
+        if context.client().status().await?.cluster.as_ref() != Some(&planned.cluster) {
+            context
+                .printer
+                .say(&format!("the backups are from another cluster, `{}`", planned.cluster));
+        }
         print_plan(&planned, is_all, options.dry_run, context)?;
     }
     if is_last_step {
@@ -115,7 +120,6 @@ fn print_plan(
     is_result: bool,
     context: &Context,
 ) -> Result<(), CliError> {
-    context.printer.say(&format!("backups of cluster `{}`", planned.cluster));
     let absent = || planned.apps.iter().filter(|app| app.state != RestoreState::Present);
     let mut rows: Vec<Vec<String>> = Vec::new();
     for RestoredApp { app, saved, volumes, .. } in absent() {

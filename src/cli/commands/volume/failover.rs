@@ -71,7 +71,7 @@ pub(super) async fn fail_over(
     if args.dry_run {
         print_json(&found)?;
         let mut shown = found.iter().filter(|_| !context.json);
-        shown.try_for_each(|one| context.printer.data(&describe(one)))?;
+        shown.try_for_each(|one| context.printer.prose(&describe(one)))?;
         return outcome(refused);
     }
     if found.is_empty() {
@@ -174,7 +174,7 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
 
 fn describe(found: &VolumePromoted) -> String {
     let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
-    let (names, host) = (show::quoted_list(&found.volumes), &found.host);
+    let (names, host) = (show::volumes_of(&found.app, &found.volumes), &found.host);
     let mut text = format!(
         "{names} will continue on host `{host}` with the copy from {time}, which is {age} old"
     );

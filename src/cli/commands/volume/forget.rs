@@ -47,7 +47,7 @@ pub(super) async fn run(args: ForgetArgs, project: &ProjectArgs, context: &Conte
     for MissingData { host, name, reason } in &plan.data {
         let line = printer::line(&format!("{host}: `{name}` {reason}"));
         match args.dry_run {
-            true => context.printer.data(&line)?,
+            true => context.printer.prose(&line)?,
             false => context.printer.say(&line),
         }
     }

@@ -61,7 +61,7 @@ async fn preview(MoveArgs { volume, host, .. }: MoveArgs, context: &Context) -> 
     submit::show_changes(&preview.plan.changes, context);
     context
         .printer
-        .data(&format!("{names} would move from host `{from}` to `{}`", request.host))?;
+        .prose(&format!("{names} would move from host `{from}` to `{}`", request.host))?;
     Ok(Outcome::Done)
 }
 

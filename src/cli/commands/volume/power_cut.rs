@@ -4,11 +4,17 @@ use crate::ui::show;
 use muster_api::DatabaseSync;
 use muster_model::{AppName, StandbyRules};
 
-/// Describes the cost for data without a standby copy.
+/// Describes the cost for the data of a new app, which has neither a standby copy nor a backup yet.
 pub(crate) fn without_copy(app: &AppName, hosts: &[&String], has_backups: bool) -> String {
     let hosts = Vec::from_iter(hosts.iter().map(|host| format!("`{host}`"))).join(" or ");
-    let loss = if has_backups { "all changes since the last backup" } else { "all data on it" };
-    format!("if {hosts} loses power, `{app}` waits until it is back; a dead disk loses {loss}")
+    let text = format!(
+        "if {hosts} loses power, `{app}` waits until it is back; a dead disk loses all data on it"
+    );
+    if has_backups {
+        format!("{text}, until it is backed up (`muster backup run {app}`)")
+    } else {
+        text
+    }
 }
 
 /// Describes the cost for data with a standby copy. `in_sync` are the databases in that data that lose no commit.
@@ -19,7 +25,7 @@ pub(crate) fn with_copy(
     in_sync: &[&DatabaseSync],
 ) -> String {
     let (names, every) = (show::quoted_list(apps), show::age(rules.every));
-    let mut text = match rules.auto {
+    let text = match rules.auto {
         true => format!("if `{host}` loses power, {names} will fail over and lose"),
         false => format!(
             "if `{host}` loses power, {names} will wait for it; `muster volume failover {host}` instead loses"
@@ -31,8 +37,7 @@ pub(crate) fn with_copy(
             "{text} no commit of {names}, and up to the last {every} of any other data"
         );
     }
-    text += &format!(" up to the last {every} of changes");
-    text
+    format!("{text} up to the last {every} of changes")
 }
 
 #[cfg(test)]
@@ -54,7 +59,10 @@ mod tests {
         let rules = |auto| StandbyRules { auto, every: 300, ..StandbyRules::default() };
         for (text, end) in [
             (without_copy(&shop, &[&host], false), "is back; a dead disk loses all data on it"),
-            (without_copy(&shop, &[&host], true), "loses all changes since the last backup"),
+            (
+                without_copy(&shop, &[&host], true),
+                "until it is backed up (`muster backup run shop`)",
+            ),
             (
                 with_copy(&[&shop], &host, rules(false), &[]),
                 "`muster volume failover h1` instead loses up to the last 5m of changes",

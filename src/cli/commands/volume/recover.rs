@@ -69,7 +69,7 @@ pub(super) async fn recover(
     warn_of_siblings(found, context).await?;
     let plan = format!(
         "{} will continue on host `{}` with the local copy that host `{}` made at {}",
-        show::quoted_list(&found.volumes),
+        show::volumes_of(&found.app, &found.volumes),
         found.host,
         found.from,
         show::time(found.copied),
@@ -77,7 +77,7 @@ pub(super) async fn recover(
     if args.dry_run {
         match context.json {
             true => context.printer.json(found)?,
-            false => context.printer.data(&plan)?,
+            false => context.printer.prose(&plan)?,
         }
         return Ok(Outcome::Done);
     }
