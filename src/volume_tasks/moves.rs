@@ -232,9 +232,10 @@ impl<'a> VolumeMove<'a> {
             return Ok(None);
         }
         if !is_path_name(volume) {
+            let names = self.names().into_iter().filter(|name| !is_path_name(name));
+            let copies = String::from_iter(names.map(|name| format!(" {from}:{name}")));
             return Ok(Some(format!(
-                "a local copy stays on host `{from}`; remove it with `muster volume rm --host \
-                 {from} {volume}`"
+                "a local copy stays on host `{from}`; remove it with `muster volume rm{copies}`"
             )));
         }
         // Hosts bring their folders up to date before they list them.

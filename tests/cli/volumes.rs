@@ -31,7 +31,11 @@ fn volume_is_found_by_the_name_in_its_file() {
     let cluster = Cluster::new(FILE);
     cluster.succeeds("up -d");
     cluster.run("volume rm -y data").assert_exit(1, "`shop_data` stays on host `alpha`");
-    cluster.run("-p blog volume rm -y data").assert_exit(1, "no host has volume `data`");
+    for line in ["-p blog volume rm -y data", "volume rm -y data -p blog"] {
+        cluster.run(line).assert_exit(1, "no host has volume");
+    }
+    cluster.run("volume rm -y alpha:shop_old shop_data").assert_exit(1, "once for each host");
+    cluster.run("volume prune -p shop").assert_exit(1, "unexpected argument");
     assert_eq!(cluster.json("volume failover --dry-run --json data")["volume"], "shop_data");
 }
 

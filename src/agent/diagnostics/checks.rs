@@ -101,7 +101,7 @@ impl Agent {
         });
         let unchecked = silent.into_iter().map(|SilentHost { host, reason }| {
             let remedy =
-                "start its agent, or run `muster cluster upgrade` if it runs an older version";
+                "start the host or its agent; if both are up, the agent may be too old for this check";
             Finding::warning("agent", format!("not checked: {reason}"), remedy).on(&host)
         });
         Ok(found.chain(unchecked).collect())

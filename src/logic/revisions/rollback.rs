@@ -19,6 +19,7 @@ pub fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevisio
     newest_first(state, app).into_iter().find(|revision| {
         revision.sequence < winner.sequence
             && revision.intent == Intent::Run
+            && revision.unfinished_restore().is_none()
             && !was_undone(revision.id())
             && (winner.intent != Intent::Run || differs(winner, revision))
     })

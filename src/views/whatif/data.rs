@@ -129,11 +129,18 @@ fn loss(outage: &Outage<'_>, name: &str) -> Impact {
         let impact = since(copy.at, &format!("its standby copy on `{keeper}`"));
         return with_commits(outage, &group, standby, Impact { to: Some(keeper), ..impact });
     }
+    // After a move or a failover, the last backup is from the previous host.
+    let is_pinned = outage.view.plans.values().any(|plan| plan.pins.get(name) == Some(outage.host));
     let backups = outage.view.state.backups().filter_map(|(host, report)| {
-        report.volumes.get(name).filter(|_| host == outage.host)?.last
+        report.volumes.get(name).filter(|_| is_pinned || host == outage.host)?.last
     });
     if let Some(at) = backups.max() {
         return since(at, "its backup, provided that the repository is not on this host");
+    }
+    if outage.view.state.backups().any(|(_, report)| !report.definitions.is_empty()) {
+        let loss =
+            "everything, unless `muster backup ls` has a backup from before it came to this host";
+        return severe(ImpactKind::DataLoss, name, loss, "run `muster backup run`");
     }
     let remedy = match outage.group(name) {
         Some(_) => "check its standby copy with `muster volume protect --dry-run`",

@@ -65,6 +65,15 @@ fn database_move_keeps_all_acknowledged_writes() {
     assert_eq!(cluster.host_of("db"), to);
     let list = cluster.muster("h1", &["volume", "ls"]).success();
     assert!(list.contains(&format!("data moved to `{to}`")), "{list}");
+    // Without its host, the name of that local copy would stand for the current data too.
+    let copy = format!("{from}:shop_data");
+    assert!(list.contains(&copy), "{list}");
+    cluster.muster("h1", &["volume", "rm", "--yes", "shop_data"]).assert_exit(1, &copy);
+    let planned = cluster.muster("h1", &["volume", "rm", "--dry-run", &copy]).success();
+    assert!(
+        planned.starts_with(&format!("{from}: shop_data")) && !planned.contains(&to),
+        "{planned}"
+    );
 
     let before = confirmed(&folder).len();
     wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > before + 5);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use self::rows::{Listing, Sources, UnlistedPath};
 use super::names::DataNames;
@@ -22,6 +23,8 @@ use muster_model::is_path_name;
 
 /// Maximum wait for the sizes of paths that hosts do not list. The request also measures paths as large as a media library.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum wait for the list of backups. A repository that is down must not hold up the command.
+const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(context: &Context) -> CliResult {
     let client = context.client();
@@ -38,7 +41,13 @@ pub(super) async fn run(context: &Context) -> CliResult {
         let mut unlisted = unlisted_paths(&all, &names, &client).await;
         measure(&mut unlisted, &names, &client).await;
         let (backups, now) = (backups.as_ref().ok(), args::now());
-        let listing = rows::of(&Sources { all: &all, names: &names, unlisted, backups, now });
+        let sources = Sources { all: &all, names: &names, unlisted, backups, snapshots: None, now };
+        let mut listing = rows::of(&sources);
+        if listing.needs_snapshots()
+            && let Ok(Ok(stored)) = timeout(REPOSITORY_TIMEOUT, client.snapshots()).await
+        {
+            listing = rows::of(&Sources { snapshots: Some(&stored), ..sources });
+        }
         context.printer.data(&render(&listing, printer::stdout_width()))?;
     }
     warn_unresponsive(&context.printer, &all.silent);
@@ -78,7 +87,7 @@ async fn measure(
         return;
     }
     let request = Protect { dry_run: true, sizes: true, ..Protect::default() };
-    let Ok(Ok(plan)) = tokio::time::timeout(MEASURE_TIMEOUT, client.protect(&request)).await else {
+    let Ok(Ok(plan)) = timeout(MEASURE_TIMEOUT, client.protect(&request)).await else {
         return;
     };
     for set in plan.sets {
@@ -100,8 +109,7 @@ fn render(listing: &Listing, width: Option<u16>) -> String {
         let wrap = |note: &String| show::wrap_text(&printer::line(note), "", "  ", width);
         parts.push(String::from_iter(notes.iter().map(wrap)).trim_end().to_owned());
     }
-    let [reason, expires] = ["REASON", "EXPIRES"].map(Column::wrapping);
-    let columns = [Column::new("LOCAL COPY"), host, size, reason, expires];
+    let columns = [Column::new("LOCAL COPY"), host, size.optional(1), Column::wrapping("REASON")];
     parts.extend(show::table_if_any(&columns, local_copies.iter().cloned(), width));
     let columns = [Column::new("OTHER VOLUME"), host, size, Column::wrapping("STATE")];
     parts.extend(show::table_if_any(&columns, others.iter().cloned(), width));

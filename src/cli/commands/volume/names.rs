@@ -11,6 +11,7 @@ use crate::errors::CliError;
 use crate::ui::show;
 use muster_api::VolumeView;
 use muster_api::client::Client;
+use muster_compose::has_project;
 use muster_logic::volumes::protection::is_host_path;
 use muster_model::{
     AppName, Deployment, Mount, MountSource, Revision, ServiceName, StandbyRules, clean_path,
@@ -164,7 +165,8 @@ pub(super) async fn resolve(
         && let Some(app) = load::selected_app(project)?
     {
         found.retain(|(_, owner)| **owner == app);
-        let other = match is_path_name(&name) {
+        // Outside of any project, only `-p` can have selected the app.
+        let other = match is_path_name(&name) && here.ancestors().any(has_project) {
             true => folder_owner::other_project(&app, &here, &client).await?,
             false => None,
         };

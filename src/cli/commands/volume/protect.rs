@@ -118,6 +118,11 @@ pub(super) async fn change(
     let plan = send(&ProtectSync { change, sync, witness: has_witness }, context).await?;
     let names = DataNames::load(&client).await;
     show_plan(&plan, &names, context)?;
+    // `include` and `exclude` leave the default alone.
+    if request.choices.is_empty() || request.every.is_some() || request.auto.is_some() {
+        context.printer.say(&describe_default(&plan));
+    }
+    sync::show_plan(&plan, context);
     witness.iter().for_each(|change| context.printer.say(&change.describe()));
     if args.dry_run {
         return context.print_if_json(&plan).map(|()| Outcome::Done);
@@ -258,6 +263,10 @@ fn show_plan(plan: &ProtectionPlan, names: &DataNames, context: &Context) -> Res
     {
         context.printer.warn(&format!("{message}; {}", hint.unwrap_or_default()));
     }
+    Ok(())
+}
+
+fn describe_default(plan: &ProtectionPlan) -> String {
     let settings = match plan.copies {
         0 => "no standby copies, except for data with `x-standby`".to_owned(),
         n => format!(
@@ -267,11 +276,7 @@ fn show_plan(plan: &ProtectionPlan, names: &DataNames, context: &Context) -> Res
             if plan.auto { "automatic" } else { "manual" }
         ),
     };
-    context
-        .printer
-        .say(&format!("{} default: {settings}", if plan.changed { "new" } else { "current" }));
-    sync::show_plan(plan, context);
-    Ok(())
+    format!("{} default: {settings}", if plan.changed { "new" } else { "current" })
 }
 
 fn explain(set: &ProtectedSet, cause: Option<&Advice>) -> Option<Advice> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::rm::split_host;
 use crate::Context;
 use crate::commands::backup::with_progress;
 use crate::deploy::volume_users::WaitArgs;
@@ -35,6 +36,13 @@ pub(super) struct RecoverArgs {
 pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let name = &args.volume;
+    if let (Some(host), volume) = split_host(name) {
+        let message =
+            format!("cannot recover `{name}`: a copy that a move has left can only be read");
+        return Err(CliError::user(message).hint(format!(
+            "copy its files on `{host}`, with `docker run --rm -it -v {volume}:/old:ro busybox:1`"
+        )));
+    }
     let Some(found) = find(name, args.host.clone(), context).await? else {
         let message =
             format!("cannot recover `{name}`: the name of a local copy ends in `.old-TIME`");

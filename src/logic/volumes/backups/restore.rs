@@ -111,7 +111,7 @@ impl RestoreError {
     pub fn hint(&self) -> String {
         match self {
             Self::NoVolume { known, .. } if known.is_empty() => {
-                "run `muster volumes` to list the app's volumes".to_owned()
+                "run `muster volume ls` to list the app's volumes".to_owned()
             }
             Self::NoVolume { known, .. } => format!("known volumes: `{}`", known.join("`, `")),
             Self::NoSnapshot { .. } => "run `muster backup ls` to see all backups".to_owned(),
@@ -155,7 +155,10 @@ pub fn choose(
             [&location.key, &location.name].contains(&volume) || declared == Some(volume)
         };
         if !wants_images && !all.iter().any(is_wanted) {
-            let known: BTreeSet<String> = all.into_iter().map(|location| location.name).collect();
+            let known: BTreeSet<String> = all
+                .into_iter()
+                .map(|it| revision.folder_of_volume(&it.key).unwrap_or(it.name))
+                .collect();
             let known = known.into_iter().collect();
             return Err(RestoreError::NoVolume { app: app(), volume: volume.clone(), known });
         }

@@ -12,10 +12,13 @@ use muster_api::{ClusterBackups, ClusterVolumes, DatabaseSync, VolumeView};
 use muster_logic::volumes::aside::{self, Reason};
 use muster_logic::volumes::moves::destination;
 use muster_logic::volumes::standby::SUFFIX;
-use muster_model::{AppName, LocalVolume, REHEARSAL_SUFFIX, WallSeconds, is_path_name};
+use muster_model::{AppName, LocalVolume, REHEARSAL_SUFFIX, Snapshot, WallSeconds, is_path_name};
 
 /// The app in the labels of the volumes that backups use.
 const BACKUP_APP: &str = "muster.backup";
+
+/// The cell for a protection that cannot be checked right now.
+const UNKNOWN: &str = "unknown";
 
 /// The reasons of local copies that read differently in the table than in the API.
 const REASONS: [(Reason, &str); 6] = [
@@ -42,6 +45,8 @@ pub(super) struct Sources<'s> {
     pub(super) unlisted: BTreeMap<UnlistedPath, Option<u64>>,
     /// `None` if this person cannot see them.
     pub(super) backups: Option<&'s ClusterBackups>,
+    /// What the repository has. Only asked for if no host remembers the last backup of some data.
+    pub(super) snapshots: Option<&'s [Snapshot]>,
     pub(super) now: WallSeconds,
 }
 
@@ -52,7 +57,7 @@ pub(super) struct Listing {
     pub(super) data: Vec<Vec<String>>,
     /// Sentences about missing data, and about databases whose state no row shows.
     pub(super) notes: Vec<String>,
-    /// Name, host, size, reason and expiry.
+    /// Name, host, size, and the reason with the expiry.
     pub(super) local_copies: Vec<Vec<String>>,
     /// Name, host, size and state.
     pub(super) others: Vec<Vec<String>>,
@@ -81,9 +86,12 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
         for view in volumes.volumes.iter().filter(|view| !is_lost_and_found(view)) {
             if let Some(copy) = StandbyCopy::of(host, view) {
                 copies.push(copy);
-            } else if let Some([reason, expiry]) = local_copy(view) {
+            } else if let Some(reason) = local_copy(view) {
                 let LocalVolume { name, size: bytes, .. } = &view.volume;
-                let row = vec![name.clone(), host.clone(), size(*bytes), reason, expiry];
+                // After a move, the name alone stands for the current data too.
+                let has_own_name = aside::split(name).is_some() || view.used_on.is_none();
+                let name = if has_own_name { name.clone() } else { format!("{host}:{name}") };
+                let row = vec![name, host.clone(), size(*bytes), reason];
                 listing.local_copies.push(row);
             } else {
                 items.push(Item { host: host.clone(), view: view.clone() });
@@ -97,8 +105,7 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
     let mut shown_in_sync = BTreeSet::new();
     for item in &data {
         let (name, apps) = (item.shown_name(sources), show::or_dash(&show::list(item.apps())));
-        let database = item.database_in_sync(sources);
-        let standby = standby_cell(item, &copies, database, &mut shown_in_sync);
+        let standby = standby_cell(item, &copies, sources, &mut shown_in_sync);
         let is_per_host = data.iter().filter(|other| other.name() == item.name()).count() > 1;
         let backup = backup_cell(item, is_per_host, sources);
         let size = match &item.view.about {
@@ -154,21 +161,21 @@ fn is_lost_and_found(view: &VolumeView) -> bool {
     view.volume.name == "lost+found" && view.volume.containers.is_empty()
 }
 
-/// Returns the reason and the expiry of a local copy.
-fn local_copy(view: &VolumeView) -> Option<[String; 2]> {
+/// Returns why there is a local copy, and when it is deleted, if ever.
+fn local_copy(view: &VolumeView) -> Option<String> {
     let owner = view.volume.app.as_ref().map_or("", AppName::as_str);
     if owner == aside::APP {
         let about = view.about.as_deref().unwrap_or_default();
-        let (reason, expiry) = about.split_once("; deleted ").unwrap_or((about, "never"));
+        let (reason, expiry) = about.split_at(about.find("; deleted ").unwrap_or(about.len()));
         let known = REASONS.iter().find(|(known, _)| known.describe() == reason);
-        return Some([known.map_or(reason, |(_, shown)| shown).to_owned(), expiry.to_owned()]);
+        return Some(known.map_or(reason, |(_, shown)| shown).to_owned() + expiry);
     }
     if owner.ends_with(REHEARSAL_SUFFIX) {
-        return Some(["for a rehearsal".to_owned(), "at its end".to_owned()]);
+        return Some("for a rehearsal; deleted at its end".to_owned());
     }
     let is_idle = view.about.is_none() && view.volume.containers.is_empty();
     let host = view.used_on.as_ref().filter(|_| is_idle)?;
-    Some([format!("data moved to `{host}`"), "never".to_owned()])
+    Some(format!("data moved to `{host}`"))
 }
 
 /// Describes a volume that is neither the data of an app nor a complete copy of that.
@@ -189,9 +196,10 @@ fn state(view: &VolumeView) -> String {
 fn standby_cell(
     item: &Item,
     copies: &[StandbyCopy<'_>],
-    database: Option<&DatabaseSync>,
+    sources: &Sources<'_>,
     shown_in_sync: &mut BTreeSet<String>,
 ) -> String {
+    let database = item.database_in_sync(sources);
     let by_host =
         BTreeMap::from_iter(copies.iter().filter(|it| it.has(item)).map(|it| (it.host, it)));
     let describe = |copy: &StandbyCopy<'_>| match database {
@@ -203,7 +211,16 @@ fn standby_cell(
         Some(_) | None => format!("{}, {} old", copy.host, copy.age),
     };
     let all = Vec::from_iter(by_host.into_values().map(describe));
-    if all.is_empty() { "none".to_owned() } else { all.join("; ") }
+    if !all.is_empty() {
+        return all.join("; ");
+    }
+    let is_wanted = sources.names.mounts_of(item.name()).any(|data| data.standby.is_some());
+    match (is_wanted, sources.all.silent.is_empty()) {
+        (false, _) => "none",
+        (true, true) => "none yet",
+        (true, false) => UNKNOWN,
+    }
+    .to_owned()
 }
 
 fn backup_cell(item: &Item, is_per_host: bool, sources: &Sources<'_>) -> String {
@@ -212,19 +229,29 @@ fn backup_cell(item: &Item, is_per_host: bool, sources: &Sources<'_>) -> String 
         let hosts = backups.hosts.iter().filter(|host| is_wanted(&host.host));
         Vec::from_iter(hosts.flat_map(|host| &host.volumes).filter(|it| it.volume == *item.name()))
     };
-    // After a move or a failover, the last backup is from the previous host.
-    let last = on(&|host| !is_per_host || host == item.host).iter().filter_map(|it| it.last).max();
+    // After a move, a failover or a restore, the last backup may be from another host, which forgets it.
+    let is_source = |host: &str| !is_per_host || host == item.host;
+    let stored = sources.snapshots.unwrap_or_default().iter();
+    let stored = stored.filter(|it| it.volume == *item.name() && is_source(&it.host));
+    let remembered = on(&is_source).into_iter().filter_map(|it| it.last);
+    let last = remembered.chain(stored.map(|it| it.at.0)).max();
     let last = last.map(|at| format!("{} ago", show::age(sources.now.0.saturating_sub(at))));
     let has_failed = on(&|host| host == item.host).iter().any(|it| it.failure.is_some());
-    // A host forgets the backups of data that has left it, but the repository keeps them.
-    let is_app_saved =
-        backups.apps.iter().any(|it| it.saved.is_some() && item.apps().contains(&it.app));
     match (last, has_failed) {
         (Some(last), true) => format!("failed; last {last}"),
         (None, true) => "failed".to_owned(),
         (Some(last), false) => last,
-        (None, false) if is_app_saved => "none on this host".to_owned(),
+        (None, false) if backups.settings.is_some() && sources.snapshots.is_none() => {
+            UNKNOWN.to_owned()
+        }
         (None, false) => "none".to_owned(),
+    }
+}
+
+impl Listing {
+    /// Returns true if only the repository can tell whether some data has a backup.
+    pub(super) fn needs_snapshots(&self) -> bool {
+        self.data.iter().any(|row| row.last().is_some_and(|backup| backup == UNKNOWN))
     }
 }
 
@@ -240,7 +267,11 @@ impl Item {
 
     /// Returns true for the data of an app. No file names the anonymous volumes of its containers.
     fn is_in_use(&self) -> bool {
-        let VolumeView { apps, volume, .. } = &self.view;
+        let VolumeView { apps, volume, used_on, about, .. } = &self.view;
+        // Data that has failed over is still missing on its old host.
+        if used_on.is_some() && about.is_some() {
+            return false;
+        }
         let is_of_app = volume.app.as_ref().is_some_and(|app| app.as_str() != BACKUP_APP);
         let is_copy = destination(&volume.name).is_some() || volume.name.ends_with(SUFFIX);
         !is_copy && (!apps.is_empty() || is_of_app && !volume.containers.is_empty())

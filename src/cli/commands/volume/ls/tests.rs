@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::commands::volume::names::MountedData;
-use muster_model::WallSeconds;
+use muster_model::{Snapshot, WallSeconds};
 
 const NOW: u64 = 1_800_000_000;
 
@@ -37,6 +37,11 @@ fn backups(host: &str, volumes: Value) -> Value {
 /// Compares the output at 80 columns. The file of `shop` has the volume `db` and the folder `./data`.
 #[track_caller]
 fn check(all: Value, backups: Option<Value>, expected: &str) {
+    check_with(all, backups, None, expected);
+}
+
+#[track_caller]
+fn check_with(all: Value, backups: Option<Value>, snapshots: Option<&[Snapshot]>, expected: &str) {
     let mounted = |name: &str, in_file: &str| MountedData {
         app: "shop".into(),
         service: "db".into(),
@@ -53,7 +58,8 @@ fn check(all: Value, backups: Option<Value>, expected: &str) {
     let path = UnlistedPath { path: "/srv/shop/data".to_owned(), host: "h1".to_owned() };
     let (unlisted, backups, now) =
         ([(path, Some(12_000))].into(), backups.as_ref(), WallSeconds(NOW));
-    let listing = rows::of(&Sources { all: &all, names: &names, unlisted, backups, now });
+    let listing =
+        rows::of(&Sources { all: &all, names: &names, unlisted, backups, snapshots, now });
     assert_eq!(render(&listing, Some(80)), expected.trim_start_matches('\n'));
 }
 
@@ -115,6 +121,22 @@ shop   db       h1     5MB    h2, outdated   2m ago";
 }
 
 #[test]
+fn after_a_failover_from_a_missing_disk_the_repository_knows_the_backup() {
+    let gone = json!({"apps": ["shop"], "size": null, "about": "has disappeared", "used_on": "h2"});
+    let all = hosts(&[&[volume("shop_db", gone)], &[used("shop_db")]]);
+    let stored = json!([{"id": "1", "at": NOW - 120, "host": "h1", "volume": "shop_db", "apps": [], "path": ""}]);
+    let stored: Vec<Snapshot> = serde_json::from_value(stored).unwrap();
+    let expected = "
+APP    VOLUME   HOST   SIZE   STANDBY COPY   BACKUP
+shop   ./data   h1     12kB   none           none
+shop   db       h2     5MB    none           2m ago
+
+OTHER VOLUME   HOST   SIZE   STATE
+shop_db        h1     -      has disappeared";
+    check_with(all, Some(backups("h2", json!([]))), Some(&stored), expected);
+}
+
+#[test]
 fn local_copies_and_everything_else_are_listed_apart() {
     let local = |name, about| volume(name, json!({"app": "muster.former", "about": about}));
     let first = [
@@ -135,10 +157,10 @@ shop   shop_db   h1     missing   none           -
 
 h1: `shop_db` has disappeared
 
-LOCAL COPY                    HOST   SIZE   REASON               EXPIRES
-blog_db                       h2     5MB    data moved to `h3`   never
-shop_db.old-20270114-080000   h1     5MB    before an update     in 6 days
-shop_db.old-20270115-080000   h1     5MB    left by a failover   never
+LOCAL COPY                    HOST   SIZE   REASON
+h2:blog_db                    h2     5MB    data moved to `h3`
+shop_db.old-20270114-080000   h1     5MB    before an update; deleted in 6 days
+shop_db.old-20270115-080000   h1     5MB    left by a failover
 
 OTHER VOLUME      HOST   SIZE   STATE
 db                h1     5MB    unused

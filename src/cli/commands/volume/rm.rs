@@ -1,0 +1,177 @@
+//! `muster volume rm` and `muster volume prune`.
+
+use std::collections::BTreeSet;
+
+use super::names::{data_name, resolve};
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::errors::{CliError, CliResult, Outcome};
+use crate::ui::reconnect::warn_unresponsive;
+use crate::ui::{printer, show, terminal};
+use muster_api::client::Client;
+use muster_api::{RemoveVolumes, RemovedVolume, VolumesRemoved};
+use muster_model::is_path_name;
+
+/// Remove local copies, and volumes that no app needs
+///
+/// A name without a host removes that volume from all hosts. `HOST:VOLUME` only removes the copy on one.
+#[derive(Debug, clap::Args)]
+pub(super) struct RemoveArgs {
+    /// Only remove the copy on this host
+    #[arg(long)]
+    host: Option<String>,
+    #[command(flatten)]
+    options: Options,
+    /// Names, as `muster volume ls` shows them
+    #[arg(value_name = "VOLUME", required = true)]
+    volumes: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Options {
+    /// Only show what would be removed
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
+    yes: bool,
+}
+
+pub(super) async fn run(args: RemoveArgs, project: &ProjectArgs, context: &Context) -> CliResult {
+    let (mut hosts, mut names) = (BTreeSet::new(), Vec::new());
+    for text in &args.volumes {
+        let (host, name) = split_host(text);
+        hosts.insert(host.or(args.host.as_deref()));
+        names.push(resolve(data_name(name)?, project, context).await?);
+    }
+    hosts.extend(args.host.as_deref().map(Some));
+    if hosts.len() > 1 {
+        return Err(CliError::user("the volumes are not all on the same host")
+            .hint("run the command once for each host"));
+    }
+    let host = hosts.pop_first().flatten().map(str::to_owned);
+    remove(RemoveVolumes { names, host, ..RemoveVolumes::default() }, &args.options, context).await
+}
+
+pub(super) async fn prune(options: &Options, context: &Context) -> CliResult {
+    remove(RemoveVolumes { unused: true, ..RemoveVolumes::default() }, options, context).await
+}
+
+/// Splits `HOST:VOLUME`. The name of a volume has no colon, and a path has a slash before any, or starts with a drive.
+pub(super) fn split_host(text: &str) -> (Option<&str>, &str) {
+    let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '\\']);
+    match text.split_once(':') {
+        Some((host, name)) if is_host(host) && !name.is_empty() && !name.starts_with('\\') => {
+            (Some(host), name)
+        }
+        Some(_) | None => (None, text),
+    }
+}
+
+async fn remove(request: RemoveVolumes, options: &Options, context: &Context) -> CliResult {
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let preview = RemoveVolumes { dry_run: true, ..request.clone() };
+    let plan = client.remove_volumes(&preview).await?;
+    let copies = moved_copies(&plan, &client).await?;
+    let only_copies = (!copies.is_empty())
+        .then(|| format!("name only its local copies: {}", show::quoted_list(&copies)));
+    if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
+        let reason = kept.kept.as_deref().unwrap_or_default();
+        let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
+        let hint = match is_path_name(&kept.volume) {
+            true => "if no service needs it, rename or delete it yourself on that host",
+            false => "remove its app first with `muster down`",
+        };
+        return Err(CliError::user(message).hint(only_copies.as_deref().unwrap_or(hint)));
+    }
+    if plan.volumes.is_empty() {
+        warn_unresponsive(&context.printer, &plan.silent);
+        if request.unused {
+            context.printer.say("there is nothing to remove");
+            context.print_if_json(&plan)?;
+            return Ok(Outcome::Done);
+        }
+        let message = format!("no host has volume `{}`", request.names.join("`, `"));
+        return Err(CliError::user(message).hint("run `muster volume ls` to see all volumes"));
+    }
+    if let Some(advice) = only_copies.filter(|_| !request.unused) {
+        context
+            .printer
+            .warn(&format!("this also removes the current data; to keep that, {advice}"));
+    }
+    if options.dry_run {
+        return finish(&plan, "would remove", context).map(|()| Outcome::Done);
+    }
+    if !options.yes {
+        plan.volumes.iter().for_each(|volume| context.printer.say(&line(volume)));
+        context.printer.say("their data will be deleted");
+    }
+    terminal::confirm(options.yes, &context.printer).await?;
+    context.set_interrupt_hint("some volumes may have been removed; run `muster volume ls`");
+    let removed = client.remove_volumes(&request).await?;
+    finish(&removed, "removed", context)?;
+    match removed.volumes.iter().find(|volume| volume.kept.is_some()) {
+        None => Ok(Outcome::Done),
+        Some(kept) => {
+            let reason = kept.kept.as_deref().unwrap_or_default();
+            let message =
+                format!("cannot remove `{}` on host `{}`: {reason}", kept.volume, kept.host);
+            Err(CliError::user(message))
+        }
+    }
+}
+
+/// Returns the copies that moves have left, as `HOST:VOLUME`, if a plan also has the current data of the same name.
+async fn moved_copies(plan: &VolumesRemoved, client: &Client) -> Result<Vec<String>, CliError> {
+    let has = |host: &str, name: &str| {
+        plan.volumes.iter().any(|planned| planned.host == host && planned.volume == name)
+    };
+    let names = BTreeSet::from_iter(plan.volumes.iter().map(|planned| &planned.volume));
+    if names.len() == plan.volumes.len() {
+        return Ok(Vec::new());
+    }
+    let mut copies = Vec::new();
+    for listed in client.volumes().await?.hosts {
+        for view in &listed.volumes {
+            let name = &view.volume.name;
+            if has(&listed.host, name) && view.used_on.as_ref().is_some_and(|host| has(host, name))
+            {
+                copies.push(format!("{}:{name}", listed.host));
+            }
+        }
+    }
+    Ok(copies)
+}
+
+fn line(removed: &RemovedVolume) -> String {
+    let size = removed.size.map(|size| format!(" ({})", show::decimal_bytes(size)));
+    format!("{}: {}{}", removed.host, printer::line(&removed.volume), size.unwrap_or_default())
+}
+
+/// Prints what was or would be removed.
+fn finish(removed: &VolumesRemoved, verb: &str, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        context.printer.json(removed)?;
+    } else {
+        let gone = removed.volumes.iter().filter(|volume| volume.kept.is_none());
+        gone.clone().try_for_each(|volume| context.printer.prose(&line(volume)))?;
+        context.printer.say(&format!("{verb} {}", show::count(gone.count(), "volume")));
+    }
+    warn_unresponsive(&context.printer, &removed.silent);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_before_the_colon_is_a_host() {
+        assert_eq!(split_host("h1:data"), (Some("h1"), "data"));
+        assert_eq!(split_host("h1:/srv/a:b"), (Some("h1"), "/srv/a:b"));
+        for text in ["data", "./a:b", "/srv/a:b", ":data", "h1:", r"C:\shop\data"] {
+            assert_eq!(split_host(text), (None, text));
+        }
+    }
+}
