@@ -3,7 +3,7 @@
 .PHONY: help setup nextest images old-versions build build-tests test test-all test-docker28 test-engines test-machines
 .PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
 .PHONY: clean protect-check site pictures chaos lint lint-files rustdoc release check-clients kubernetes-programs journeys
-.PHONY: test-recovery journey-sync
+.PHONY: test-recovery journey-sync test-guides
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -26,6 +26,7 @@ APPS ?=
 REPOSITORIES ?=
 TESTS ?=
 PLATFORMS ?=
+GUIDES ?=
 FIREWALLS ?= ufw firewalld
 
 # The profiles are in .config/nextest.toml. Tests that skip themselves are listed at the end (tests/support/skip.rs).
@@ -46,7 +47,7 @@ group-upgrade = test(/::upgrade_from_/)
 GATE = all() $(foreach group,$(TEST_GROUPS),- ($(group-$(group))))
 # The parts of `make test-all`.
 PARTS = test rustdoc site check-clients $(TEST_GROUPS:%=test-%) test-docker28 test-engines test-machines journeys
-PARTS += journey-sync test-recovery
+PARTS += journey-sync test-recovery test-guides
 .PHONY: $(TEST_GROUPS:%=test-%)
 
 help: ## Show this list
@@ -110,7 +111,7 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 	@$(call nextest,engine,tests/lab/engine.sh run 28-containerd)
 	@$(call nextest,engine,tests/lab/engine.sh run 26)
 
-test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
+test-machines: setup ## Test whole machines with Debian 13 and systemd: FIREWALLS="ufw firewalld"
 	@tests/lab/setup.sh --virtual
 	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
 	@$(if $(MUSTER),,$(CARGO) build --release --locked --package muster)
@@ -123,6 +124,9 @@ test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="
 	@tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) lan
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) ipvlan
+
+test-guides: images $(if $(MUSTER),,build) ## Run the commands of the guides on real hosts: GUIDES="data backups"
+	@python3 -B -m tests.guides $(GUIDES)
 
 journeys: setup $(if $(MUSTER),,build) ## Install, update, break and restore real apps on Debian 13: APPS="gitea minio"
 	@python3 -B -m tests.journeys $(APPS)

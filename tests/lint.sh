@@ -18,11 +18,11 @@ fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/chaos tests/bench/{ingress_rate,burst,pauses,writers}.py tests/lab/{times,outage,slow_proxy}.py \
     tests/cluster/support/{restic_key,journal_app,commits}.py tests/kubernetes/migrate.py tests/compat/paths.py \
-    src/package/{sbom,hot_text}.py; do
+    tests/guides/receiver.py src/package/{sbom,hot_text}.py; do
     mypy --strict --no-error-summary "$tool"
   done
   mypy --strict --no-error-summary --package tests.examples --package tests.kubernetes.live
-  mypy --strict --no-error-summary --module tests.journeys.__main__
+  mypy --strict --no-error-summary --module tests.journeys.__main__ --module tests.guides.__main__
   mypy --strict --no-error-summary --ignore-missing-imports --allow-subclassing-any tests/journeys/projects/notes
   mypy --strict --no-error-summary --ignore-missing-imports --allow-untyped-decorators --package tests.schemathesis
   # Playwright's types are only known after `make setup`.

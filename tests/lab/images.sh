@@ -183,6 +183,10 @@ recipe_redis() { # ROOT
 
 recipe_nginx() { # ROOT
   install_into "$1" nginx-light
+  # It logs to the container's output, as the official image does.
+  mkdir -p "$1/var/log/nginx"
+  ln -sf /dev/stdout "$1/var/log/nginx/access.log"
+  ln -sf /dev/stderr "$1/var/log/nginx/error.log"
 }
 
 recipe_postgres() { # ROOT
