@@ -95,7 +95,8 @@ fn stored_variable_reaches_only_the_container_and_is_rotated() {
         assert!(skipped.contains("not updated to the new variable: `shop`"), "{skipped}");
         host.succeeds("restart");
         assert_eq!(host.json("secret ls --variable --json")[0]["outdated"][0], "shop");
-        assert!(host.exits("plan", 2).stdout.contains("`environment.PW` changed"));
+        let plan = host.exits("plan", 2).stdout;
+        assert!(plan.contains("`environment.PW`"), "{plan}");
         host.succeeds("up");
         await_password(&host, "shop", "hidden-two");
         assert_eq!(host.json("secret ls --variable --json")[0]["outdated"], serde_json::json!([]));

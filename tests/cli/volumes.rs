@@ -35,7 +35,7 @@ fn volume_is_found_by_the_name_in_its_file() {
         cluster.run(line).assert_exit(1, "no host has volume");
     }
     cluster.run("volume rm -y alpha:shop_old shop_data").assert_exit(1, "once for each host");
-    cluster.run("volume prune -p shop").assert_exit(1, "unexpected argument");
+    cluster.run("volume prune -p shop").assert_exit(2, "unexpected argument");
     assert_eq!(cluster.json("volume failover --dry-run --json data")["volume"], "shop_data");
 }
 

@@ -17,7 +17,7 @@ const VALUE_LENGTH_MAX: usize = 60;
 pub(crate) fn setting(key: &str) -> String {
     match key.split('.').next().unwrap_or(key) {
         "routes" => "x-ingress".to_owned(),
-        stored @ "secret_variables" => key.replacen(stored, "environment", 1),
+        "secret_variables" => key.replacen("secret_variables.values", "environment", 1),
         first => LISTS.iter().find(|list| list.0 == first).map_or(key, |list| list.1).to_owned(),
     }
 }

@@ -128,7 +128,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     cluster.await_settled("h1", "shop");
     assert_eq!(shop.log(), "one two");
 
-    let replaced = shop.await_volume(&first, "replaced by another copy in 6 days");
+    let replaced = shop.await_volume(&first, "replaced by another copy; deleted in 6 days");
     shop.run(&format!("volume recover -y {replaced}")).success();
     assert_eq!(shop.log(), "one");
     let newer = shop.await_volume(&first, "replaced by another copy");

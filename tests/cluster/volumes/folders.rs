@@ -165,7 +165,7 @@ fn shared_folders_fail_over_together_in_both_directions() {
     let plan = sh(cluster, "h1", "MUSTER volume protect --dry-run").success();
     assert!(
         plan.lines()
-            .any(|line| line.starts_with("/srv/media") && line.ends_with("include or exclude it")),
+            .any(|line| line.contains(" /srv/media ") && line.ends_with("include or exclude it")),
         "{plan}"
     );
     let protect = format!("MUSTER volume protect -y --every 1h --timeout 2m {CHOICES}");
@@ -199,8 +199,8 @@ fn shared_folders_fail_over_together_in_both_directions() {
         let write = format!("cd /d/anonymous && echo second >x && touch new-on-{to}");
         sh(cluster, to, &format!("MUSTER exec -p viewer -T viewer sh -c '{write}'")).success();
         assert_all(cluster, to, "second");
-        // Restart the agent to force one update; the next is an hour away.
-        cluster.restart_agent(from, "TERM");
+        // The next update would be an hour away.
+        sh(cluster, to, &protect.replace("--every 1h", "--every 10s")).success();
         let copied = format!("ls /var/lib/docker/volumes/*.standby/_data/*/new-on-{to}");
         wait_for("the new anonymous volume is copied", LONG_TIMEOUT, || {
             sh(cluster, from, &copied).code == 0

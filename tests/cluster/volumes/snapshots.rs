@@ -68,7 +68,7 @@ fn new_cluster_restores_data_from_a_lost_one() {
 
     let before = confirmed(&folder);
     let table = cluster.muster("h2", &["backup", "run"]).success();
-    assert!(table.contains("shop_data"), "{table}");
+    assert!(table.contains("shop   data "), "{table}");
     let after = confirmed(&folder).len();
     wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > after + 5);
     run(&cluster, &folder, "touch stop");

@@ -47,7 +47,9 @@ pub(crate) async fn run(args: ForgetArgs, context: &Context) -> CliResult {
     } else {
         if !yes {
             let name = &planned.name;
-            context.printer.say(&format!("host `{name}` and the data on it will be given up"));
+            context
+                .printer
+                .say(&format!("host `{name}` will be removed, with any data that only it has"));
         }
         terminal::confirm(yes, &context.printer).await?;
         context.set_interrupt_hint("it may have been removed; check with `muster host ls`");

@@ -13,6 +13,7 @@ use muster_api::VolumeView;
 use muster_api::client::Client;
 use muster_compose::has_project;
 use muster_logic::volumes::protection::is_host_path;
+use muster_logic::volumes::{moves, standby};
 use muster_model::{
     AppName, Deployment, Mount, MountSource, Revision, ServiceName, StandbyRules, clean_path,
     is_path_name, is_within, relative_to,
@@ -119,6 +120,11 @@ fn may_have_database(deployment: &Deployment, mount: &Mount) -> bool {
         Some(folder) => is_within(folder, &mount.target),
         None => POSTGRES_FOLDERS.iter().any(|folder| is_within(&mount.target, folder)),
     }
+}
+
+/// Returns true for the name of a standby copy, or of the target of a move that has not ended.
+pub(super) fn is_copy(name: &str) -> bool {
+    moves::destination(name).is_some() || name.ends_with(standby::SUFFIX)
 }
 
 /// Parses the name of a volume, or a path: anything with a slash, or `.`.

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::names::{data_name, resolve};
+use super::names::{data_name, is_copy, resolve};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::{printer, show, terminal};
-use muster_api::client::Client;
-use muster_api::{RemoveVolumes, RemovedVolume, VolumesRemoved};
-use muster_model::is_path_name;
+use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumesRemoved};
+use muster_model::{LocalVolume, is_path_name};
+
+/// Start of the app in the labels of muster's own volumes.
+const HELPER_PREFIX: &str = "muster.";
 
 /// Remove local copies, and volumes that no app needs
 ///
@@ -73,9 +75,9 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
     let client = context.client();
     let preview = RemoveVolumes { dry_run: true, ..request.clone() };
     let plan = client.remove_volumes(&preview).await?;
-    let copies = moved_copies(&plan, &client).await?;
-    let only_copies = (!copies.is_empty())
-        .then(|| format!("name only its local copies: {}", show::quoted_list(&copies)));
+    let Contents { current, moved_copies } = Contents::of(&plan, &client.volumes().await?);
+    let only_copies = (!moved_copies.is_empty())
+        .then(|| format!("name only its local copies: {}", show::quoted_list(&moved_copies)));
     if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
         let reason = kept.kept.as_deref().unwrap_or_default();
         let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
@@ -95,10 +97,13 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
         let message = format!("no host has volume `{}`", request.names.join("`, `"));
         return Err(CliError::user(message).hint("run `muster volume ls` to see all volumes"));
     }
-    if let Some(advice) = only_copies.filter(|_| !request.unused) {
-        context
-            .printer
-            .warn(&format!("this also removes the current data; to keep that, {advice}"));
+    if !current.is_empty() {
+        let advice = only_copies.map(|advice| format!("; to keep it, {advice}"));
+        context.printer.warn(&format!(
+            "this deletes the current data of an app, not only copies: {}{}",
+            show::quoted_list(&current),
+            advice.unwrap_or_default()
+        ));
     }
     if options.dry_run {
         return finish(&plan, "would remove", context).map(|()| Outcome::Done);
@@ -122,26 +127,43 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
     }
 }
 
-/// Returns the copies that moves have left, as `HOST:VOLUME`, if a plan also has the current data of the same name.
-async fn moved_copies(plan: &VolumesRemoved, client: &Client) -> Result<Vec<String>, CliError> {
-    let has = |host: &str, name: &str| {
-        plan.volumes.iter().any(|planned| planned.host == host && planned.volume == name)
-    };
-    let names = BTreeSet::from_iter(plan.volumes.iter().map(|planned| &planned.volume));
-    if names.len() == plan.volumes.len() {
-        return Ok(Vec::new());
-    }
-    let mut copies = Vec::new();
-    for listed in client.volumes().await?.hosts {
-        for view in &listed.volumes {
-            let name = &view.volume.name;
-            if has(&listed.host, name) && view.used_on.as_ref().is_some_and(|host| has(host, name))
-            {
-                copies.push(format!("{}:{name}", listed.host));
+/// What a plan removes, as `HOST:VOLUME`.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Contents {
+    /// Data that its app would use when it starts again.
+    current: Vec<String>,
+    /// Copies that moves have left, if the plan also has the current data of the same name.
+    moved_copies: Vec<String>,
+}
+
+impl Contents {
+    fn of(plan: &VolumesRemoved, all: &ClusterVolumes) -> Self {
+        let is_planned = |host: &str, name: &str| {
+            plan.volumes.iter().any(|planned| planned.host == host && planned.volume == name)
+        };
+        let listed = all.hosts.iter();
+        let listed = listed.flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        let mut contents = Self::default();
+        for (host, view) in listed.clone().filter(|(host, it)| is_planned(host, &it.volume.name)) {
+            let LocalVolume { name, app, .. } = &view.volume;
+            // A volume that Docker Compose has created names no app.
+            let is_target = listed
+                .clone()
+                .any(|(_, it)| it.volume.name == *name && it.used_on.as_ref() == Some(host));
+            let is_of_app =
+                app.as_ref().is_some_and(|app| !app.as_str().starts_with(HELPER_PREFIX));
+            match &view.used_on {
+                Some(used_on) if is_planned(used_on, name) => {
+                    contents.moved_copies.push(format!("{host}:{name}"));
+                }
+                None if view.about.is_none() && !is_copy(name) && (is_of_app || is_target) => {
+                    contents.current.push(format!("{host}:{name}"));
+                }
+                Some(_) | None => {}
             }
         }
+        contents
     }
-    Ok(copies)
 }
 
 fn line(removed: &RemovedVolume) -> String {
@@ -164,7 +186,28 @@ fn finish(removed: &VolumesRemoved, verb: &str, context: &Context) -> Result<(),
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{from_value, json};
+
     use super::*;
+
+    #[test]
+    fn current_data_is_told_from_its_copies() {
+        let volume = |name, app, used_on: Option<&str>| json!({"name": name, "driver": "local", "app": app, "containers": [], "apps": [], "used_on": used_on});
+        let old = [volume("db", "shop", Some("h2")), volume("db.old-1", "muster.former", None)];
+        let new = [volume("db", "shop", None), volume("web.standby", "shop", None)];
+        let hosts = json!([{"host": "h1", "volumes": old}, {"host": "h2", "volumes": new}]);
+        let all: ClusterVolumes = from_value(json!({"hosts": hosts, "silent": []})).unwrap();
+        let contents = |names: &[&str]| {
+            let planned =
+                |(host, volume)| from_value(json!({"host": host, "volume": volume})).unwrap();
+            let volumes = names.iter().map(|name| planned(split_host(name))).collect();
+            let found = Contents::of(&VolumesRemoved { volumes, silent: Vec::new() }, &all);
+            (found.current.join(" "), found.moved_copies.join(" "))
+        };
+        assert_eq!(contents(&["h1:db", "h1:db.old-1", "h2:web.standby"]), Default::default());
+        assert_eq!(contents(&["h2:db"]), ("h2:db".to_owned(), String::new()));
+        assert_eq!(contents(&["h1:db", "h2:db"]), ("h2:db".to_owned(), "h1:db".to_owned()));
+    }
 
     #[test]
     fn only_a_name_before_the_colon_is_a_host() {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::commands::backup::size;
-use crate::commands::volume::names::DataNames;
+use crate::commands::volume::names::{DataNames, is_copy};
 use crate::ui::show;
 use muster_api::{ClusterBackups, ClusterVolumes, DatabaseSync, VolumeView};
 use muster_logic::volumes::aside::{self, Reason};
@@ -273,8 +273,7 @@ impl Item {
             return false;
         }
         let is_of_app = volume.app.as_ref().is_some_and(|app| app.as_str() != BACKUP_APP);
-        let is_copy = destination(&volume.name).is_some() || volume.name.ends_with(SUFFIX);
-        !is_copy && (!apps.is_empty() || is_of_app && !volume.containers.is_empty())
+        !is_copy(&volume.name) && (!apps.is_empty() || is_of_app && !volume.containers.is_empty())
     }
 
     /// Returns the name in the file, unless commands would take that for another volume.
