@@ -19,7 +19,7 @@ APP    VOLUME   HOST    SIZE   STANDBY COPY   BACKUP
 shop   data     alpha   5MB    none           AGE ago
 
 OTHER VOLUME   HOST    SIZE   STATE
-shop_old       alpha   5MB    unused
+shop_old       alpha   5MB    data of app `shop`, not in use
 ";
     check(&cluster.run("volume ls"), 0, &table.replace("AGE", age), "");
     check(&cluster.run("volume ls -q"), 0, "shop_data\nshop_old\n", "");

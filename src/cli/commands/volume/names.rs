@@ -127,6 +127,11 @@ pub(super) fn is_copy(name: &str) -> bool {
     moves::destination(name).is_some() || name.ends_with(standby::SUFFIX)
 }
 
+/// Returns true for an app in the labels of a volume that muster keeps for itself.
+pub(super) fn is_helper(app: &AppName) -> bool {
+    app.as_str().starts_with("muster.")
+}
+
 /// Parses the name of a volume, or a path: anything with a slash, or `.`.
 pub(crate) fn data_name(text: &str) -> std::io::Result<String> {
     if !text.contains('/') && !matches!(text, "" | ".") {

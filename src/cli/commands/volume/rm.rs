@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::names::{data_name, is_copy, resolve};
+use super::names::{data_name, is_copy, is_helper, resolve};
 use crate::Context;
 use crate::args::ProjectArgs;
 use crate::errors::{CliError, CliResult, Outcome};
@@ -10,9 +10,6 @@ use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::{printer, show, terminal};
 use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumesRemoved};
 use muster_model::{LocalVolume, is_path_name};
-
-/// Start of the app in the labels of muster's own volumes.
-const HELPER_PREFIX: &str = "muster.";
 
 /// Remove local copies, and volumes that no app needs
 ///
@@ -150,8 +147,7 @@ impl Contents {
             let is_target = listed
                 .clone()
                 .any(|(_, it)| it.volume.name == *name && it.used_on.as_ref() == Some(host));
-            let is_of_app =
-                app.as_ref().is_some_and(|app| !app.as_str().starts_with(HELPER_PREFIX));
+            let is_of_app = app.as_ref().is_some_and(|app| !is_helper(app));
             match &view.used_on {
                 Some(used_on) if is_planned(used_on, name) => {
                     contents.moved_copies.push(format!("{host}:{name}"));
@@ -192,7 +188,12 @@ mod tests {
 
     #[test]
     fn current_data_is_told_from_its_copies() {
-        let volume = |name, app, used_on: Option<&str>| json!({"name": name, "driver": "local", "app": app, "containers": [], "apps": [], "used_on": used_on});
+        let volume = |name, app, used_on: Option<&str>| {
+            json!({
+                "name": name, "driver": "local", "app": app, "containers": [], "apps": [],
+                "used_on": used_on,
+            })
+        };
         let old = [volume("db", "shop", Some("h2")), volume("db.old-1", "muster.former", None)];
         let new = [volume("db", "shop", None), volume("web.standby", "shop", None)];
         let hosts = json!([{"host": "h1", "volumes": old}, {"host": "h2", "volumes": new}]);

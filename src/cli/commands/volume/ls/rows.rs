@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::commands::backup::size;
-use crate::commands::volume::names::{DataNames, is_copy};
+use crate::commands::volume::names::{DataNames, is_copy, is_helper};
 use crate::ui::show;
 use muster_api::{ClusterBackups, ClusterVolumes, DatabaseSync, VolumeView};
 use muster_logic::volumes::aside::{self, Reason};
@@ -188,7 +188,7 @@ fn state(view: &VolumeView) -> String {
         (None, Some(app), _) if app.as_str() == BACKUP_APP => "used by backups".to_owned(),
         (None, _, Some(container)) => format!("used by container `{container}`"),
         _ if view.spare => "kept for a replica that was removed".to_owned(),
-        (None, Some(app), None) if view.folder.is_some() => format!("unused, from app `{app}`"),
+        (None, Some(app), None) if !is_helper(app) => format!("data of app `{app}`, not in use"),
         (None, _, None) => "unused".to_owned(),
     }
 }
