@@ -46,6 +46,7 @@ def data(reader: Reader) -> None:
     reader.do("muster down -p media")
     if host_of(reader, "db") == "h2":
         reader.replace("shop_data h2", "shop_data h1")
+        reader.replace("--with-volumes h1", "--with-volumes h2")
     reader.run("muster host drain")
     await_row(reader)
 
