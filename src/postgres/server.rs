@@ -14,7 +14,7 @@ pub const NO_SERVER: i64 = 42;
 /// Exit code of a script while the server starts or stops.
 pub const NOT_READY: i64 = 43;
 
-/// The major versions whose log [`crate::install`] is known to read.
+/// The major versions whose log [`crate::install()`] is known to read.
 const VERSIONS: RangeInclusive<u32> = 13..=18;
 /// Megabytes of log that the server keeps for a standby that falls behind.
 const KEPT_MB: u64 = 256;
