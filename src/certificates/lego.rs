@@ -39,7 +39,7 @@ pub enum InvalidDns {
         "`{0}` is not a DNS provider that muster can use; specify a lego provider, such as `cloudflare`"
     )]
     Provider(String),
-    /// A name is not a valid variable name. It may be a pasted credential, so it is not shown.
+    /// An invalid variable name. The error omits it, because it may be a pasted credential.
     #[error("the credentials contain an invalid variable; write each one as `NAME=VALUE`")]
     Variable,
     /// The CA would refuse this wildcard.

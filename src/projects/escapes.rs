@@ -10,7 +10,7 @@ use muster_model::{
 
 /// Log drivers that only write to Docker's own folder. Other drivers connect to servers from the host.
 const LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
-/// Limits that let a process take precedence over the host's processes.
+/// Ulimits that let a container raise its scheduling priority above the host's processes.
 const PRIORITY_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 /// Security options that only take permissions away.
 const SAFE_OPTIONS: [&str; 3] =

@@ -93,7 +93,7 @@ pub(super) fn check(scope: &mut Scope<'_>) -> bool {
     true
 }
 
-/// Gives services with a shared network as many replicas as their main service.
+/// Sets the replica count of each service in a pod to that of the pod's main service.
 pub(super) fn align_replicas(deployments: &mut BTreeMap<ServiceName, Deployment>) {
     let counts: BTreeMap<ServiceName, _> =
         deployments.iter().map(|(name, deployment)| (name.clone(), deployment.replicas)).collect();

@@ -76,7 +76,7 @@ pub struct Service {
     pub level: UpdateLevel,
     /// Whether the service's Compose file sets the level.
     pub has_own_level: bool,
-    /// The label of another tool that turns the service's updates off.
+    /// Another tool's label, such as Watchtower's, that opts the service out of updates.
     pub opt_out: Option<&'static str>,
     /// The service's rules, including inherited rules.
     pub rules: UpdateRules,

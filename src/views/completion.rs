@@ -285,7 +285,7 @@ fn monitor_time_left(
     needed.saturating_sub(view.ready_for(assignment))
 }
 
-/// Returns true if the deployment waits for the replica to exit. False for a training run, which may take days.
+/// Returns true if a deploy waits for the replica to exit. It does not wait for a gang, which may run for days.
 fn runs_to_completion(target: &Target<'_>) -> bool {
     target.deployment.life == Life::OneShot && target.deployment.gang.is_none()
 }

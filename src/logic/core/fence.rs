@@ -286,8 +286,8 @@ impl Fence {
         self.is_overdue(now, membership, Duration::ZERO)
     }
 
-    /// Returns true if the services should have stopped this long ago. An agent that has had no contact ignores `by`,
-    /// since its predecessor may have used up that time.
+    /// Returns true if the deadline for stopping the services passed at least `by` ago. Until its first contact, an
+    /// agent ignores `by`, because the previous agent may have used up that time.
     fn is_overdue(&self, now: Moment, membership: &Membership, by: Duration) -> bool {
         let Timeouts { isolation, startup, .. } = *self.timeouts();
         let last = self.last_contact(now, membership, self.renewed);

@@ -364,8 +364,8 @@ pub fn successor<'a>(
     };
     let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
     let copies = copies.map(|(host, _, copy)| (host, copy));
-    // A failed disk ends a session, and with it all updates. So a copy with a log reaches further than other copies of
-    // about the same age.
+    // A disk failure ends the session and all updates at once, so a copy with a log is more recent than other copies
+    // of about the same age.
     let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
     let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
     copies.max_by_key(|(host, copy)| (sync::in_sync(view, host, copy).len(), reach(copy), *host))

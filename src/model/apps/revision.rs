@@ -45,8 +45,8 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// Returns true if the revision rehearses the update of another app. Any other command turns it into an ordinary
-    /// app.
+    /// Returns true if the revision rehearses another app's update. A revision from any other command makes the
+    /// rehearsal an ordinary app.
     pub fn is_rehearsal(&self) -> bool {
         self.origin.kind() == CommandKind::Rehearsal
             && self.app.as_str().ends_with(REHEARSAL_SUFFIX)
