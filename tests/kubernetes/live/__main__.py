@@ -32,7 +32,7 @@ def arguments() -> argparse.Namespace:
 
 def selected(names: list[str], is_quick: bool) -> list[Case]:
     folders = {file.parent for parent in (FOLDER, examples.FOLDER) for file in parent.glob("*/compose.yaml")}
-    for folder in folders - {it.source for it in CASES}:
+    for folder in folders - {it.source for it in CASES} - examples.ONLINE:
         sys.exit(f"no case runs {folder}")
     cases = [it for it in CASES if it.is_quick or not is_quick]
     for name in names:
