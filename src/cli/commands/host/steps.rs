@@ -14,16 +14,25 @@ use muster_runtime::config::DEFAULT_PORT;
 const CLOCK_SKEW_MAX: u64 = 60;
 /// Free space that a host needs for the binary and its state, in kB.
 const FREE_KB_MIN: u64 = 500_000;
+/// Time limit for the downloads of Git. A host works without it, so a machine with no internet must not wait long.
+const GIT_DOWNLOAD_SECONDS: u32 = 60;
 
 /// Installs `$packages`. A new machine often runs apt by itself, and `apt-get update` does not wait for its lock.
+/// `$seconds` limits each download, because apt tries an unreachable mirror again for every file.
 const APT_SCRIPT: &str = r#"
-export DEBIAN_FRONTEND=noninteractive
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+fetch() {
+  ${seconds:+timeout $seconds} apt-get -qq "$@" && return
+  [ $? != 124 ] || echo "the package mirror took more than $seconds s" >&2
+  return 1
+}
 for n in $(seq 150); do
-  said=$(LC_ALL=C apt-get update -qq 2>&1) && break
+  said=$(fetch update 2>&1) && break
   if [ "$n" = 150 ] || ! echo "$said" | grep -q 'Could not get lock'; then echo "$said" >&2; exit 1; fi
   sleep 2
 done
 install() { apt-get install -y -qq -o DPkg::Lock::Timeout=300 "$@"; }
+[ -z "$seconds" ] || fetch install -y --download-only $packages || exit
 install $packages || exit
 # Debian 13 only recommends it.
 command -v docker >/dev/null || install docker-cli
@@ -241,21 +250,23 @@ impl DistroFamily {
         ];
         let names: Vec<&str> =
             names.into_iter().filter(|(is_missing, _)| *is_missing).map(|(_, name)| name).collect();
-        Step::Packages { command: self.command(&names.join(" ")), names }
+        Step::Packages { command: self.command(&names.join(" "), None), names }
     }
 
     /// Returns the step that installs Git with what it needs for HTTPS and SSH.
     fn install_git(self) -> Step {
-        Step::Git(self.command(match self {
+        let names = match self {
             Self::Debian => "git ca-certificates openssh-client",
             Self::Fedora | Self::Amazon | Self::Suse => "git-core openssh-clients",
             Self::Arch => "git openssh",
-        }))
+        };
+        Step::Git(self.command(names, Some(GIT_DOWNLOAD_SECONDS)))
     }
 
-    fn command(self, all: &str) -> String {
+    fn command(self, all: &str, download_seconds: Option<u32>) -> String {
+        let seconds = download_seconds.map(|it| it.to_string()).unwrap_or_default();
         match self {
-            Self::Debian => format!("packages='{all}'{APT_SCRIPT}"),
+            Self::Debian => format!("packages='{all}' seconds={seconds}{APT_SCRIPT}"),
             Self::Fedora | Self::Amazon => format!("dnf install -y -q {all}"),
             Self::Arch => format!("pacman -Sy --noconfirm --needed {all}"),
             Self::Suse => format!("zypper --non-interactive install {all}"),
