@@ -200,6 +200,7 @@ impl Folders {
         refuse(self.missing_disk(path)?)?;
         let location = self.location(path)?;
         let folder = Path::new(&location);
+        let is_listed = lock(&self.entries).contains_key(path);
         if self.has(path)? && exists(&location)? {
             match (self.is_original(path), folder.is_dir()) {
                 (true, true) if is_mount_point(folder)? && is_blank(folder)? => Ok(()),
@@ -214,6 +215,10 @@ impl Folders {
             fs::remove_file(path)?;
         }
         remove_index(folder)?;
+        // The list may be on another disk, and a folder that a power cut brings back would block its own path.
+        for removed in [folder, path.as_ref()].into_iter().filter(|_| is_listed) {
+            if_exists(sync_parent(removed))?;
+        }
         self.release(path)
     }
 

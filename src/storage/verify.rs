@@ -185,6 +185,12 @@ impl Storage {
         self.drop_entries(name, true).await;
     }
 
+    /// Like [`Self::unlist`], but keeps the data inside a path. That data may be missing, and still be needed.
+    pub async fn unlist_only(&self, name: &str) {
+        let (_guard, key) = (self.known.lock(name).await, name.to_owned());
+        self.update(move |all| drop(all.remove(&key))).await;
+    }
+
     /// Returns the id of a volume or path that this host has used.
     pub fn id_of(&self, name: &str) -> Option<u64> {
         self.known.get(name).map(|entry| entry.id)

@@ -222,7 +222,7 @@ impl Cluster {
         for (name, (_, is_given_up)) in self.core.query(query).await? {
             let absence = self.storage.absence(&name).await.ok().flatten();
             if is_given_up || absence.is_some_and(|absence| !absence.lacks_disk()) {
-                self.storage.unlist(&name).await;
+                self.storage.unlist_only(&name).await;
             }
         }
         Ok(())

@@ -147,3 +147,21 @@ fn link_is_backed_up_moved_and_taken_over_on_the_disk_of_its_target() {
         assert_eq!(sh(cluster, host, "find pool -name one").success(), "");
     }
 }
+
+#[test]
+fn services_wait_for_a_replaced_disk_that_other_data_has_left() {
+    let cluster = with_disks(2, &["busybox:1"]);
+    let [staying, _] = ["staying", "leaving"].map(|name| App::with_folder(&cluster, name, "", ""));
+    sh(&cluster, "h1", &format!("MUSTER volume mv {POOL}/leaving/data h2")).success();
+    let disk_id = || {
+        let list = sh(&cluster, "h1", "cat /var/lib/muster/data.json").success();
+        serde_json::from_str::<serde_json::Value>(&list).expect("it is JSON")[POOL]["id"].as_u64()
+    };
+    wait_for("the host remembers the disk", LONG_TIMEOUT, || disk_id().is_some());
+    let before = disk_id();
+
+    reboot(&cluster, "h1", "wipe");
+    wait_for("the host has noticed the other disk", LONG_TIMEOUT, || disk_id() != before);
+    cluster.restart_agent("h1", "TERM");
+    staying.await_waiting("has disappeared");
+}
