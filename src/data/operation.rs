@@ -60,7 +60,7 @@ pub struct Operation<H> {
     pub request: Request<H>,
     /// Numbers the operations of a host. Unlike a request id, it cannot be used again.
     pub serial: u64,
-    /// The items that had automatic failover before.
+    /// The items that had automatic failover when the request was accepted.
     pub was_auto: BTreeSet<DataId>,
     /// The epochs that the operation began. Empty until the commit, after which the operation cannot be cancelled.
     pub committed: Epochs<H>,

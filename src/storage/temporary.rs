@@ -7,10 +7,8 @@ use std::path::PathBuf;
 use crate::disk::blocking;
 use crate::storage::{Storage, TEMP_INFIX, plain_folder};
 use muster_docker::CreateVolume;
-use muster_model::VolumeSpec;
+use muster_model::{BACKUP_APP, VolumeSpec};
 
-/// The app in the labels of temporary volumes, and of restic's containers. No app can have this name.
-pub const APP: &str = "muster.backup";
 /// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
 const KEY: &str = "muster:temporary";
 
@@ -28,7 +26,7 @@ impl TempVolume {
     pub async fn create(storage: &Storage, original: &str) -> Result<Self, String> {
         let name = format!("{original}{TEMP_INFIX}{:016x}", rand::random::<u64>());
         let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
-        let volume = CreateVolume { app: APP.to_owned(), key: KEY.to_owned(), spec };
+        let volume = CreateVolume { app: BACKUP_APP.to_owned(), key: KEY.to_owned(), spec };
         storage.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
         Ok(Self { folder: plain_folder(storage, &name).await?, name })
     }
@@ -87,9 +85,9 @@ mod tests {
         for (name, app, key) in [
             ("shop_db.backup", "shop", "db.backup"),
             ("shop_db.backup-0123456789abcdef", "shop", "db.backup-0123456789abcdef"),
-            ("shop_old.backup", APP, KEY),
-            ("shop_new.backup-0123456789abcdef", APP, KEY),
-            ("kept", APP, KEY),
+            ("shop_old.backup", BACKUP_APP, KEY),
+            ("shop_new.backup-0123456789abcdef", BACKUP_APP, KEY),
+            ("kept", BACKUP_APP, KEY),
         ] {
             let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
             let volume = CreateVolume { app: app.to_owned(), key: key.to_owned(), spec };

@@ -44,7 +44,7 @@ pub struct AppSource {
     pub folders: BTreeSet<String>,
     /// Services whose image was built.
     pub built: BTreeSet<String>,
-    /// Whether the source comes from the dashboard, so that no project folder may have the same files.
+    /// Whether the source was edited in the dashboard. It may then differ from every project folder.
     pub edited: bool,
     /// The project member who stored the source; `None` for an operator. Set by the agent.
     pub member: Option<String>,

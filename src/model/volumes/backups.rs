@@ -12,6 +12,8 @@ use crate::{AppName, CommandKind, Fired, Intent, Revision, Schedule, WallSeconds
 pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
 /// Default number of days between two test restores of a volume.
 pub const TEST_DAYS: u32 = 30;
+/// The app in the labels of temporary volumes, and of restic's containers. No app can have this name.
+pub const BACKUP_APP: &str = "muster.backup";
 /// The name under which the cluster's settings are saved. No volume can have it.
 pub const SETTINGS_SNAPSHOT: &str = "muster.backup/settings";
 /// Follows the name of an app in the name under which its definition is saved.

@@ -24,9 +24,8 @@ use muster_backups::restic::{HOST_ROOT, output};
 use muster_backups::retention::expired;
 use muster_backups::settings::Recovery;
 use muster_logic::volumes::backups::Source;
-use muster_model::{BackupSettings, Snapshot, WallSeconds, is_path_name};
+use muster_model::{BACKUP_APP, BackupSettings, Snapshot, WallSeconds, is_path_name};
 use muster_storage::restic_memory;
-use muster_storage::temporary::APP;
 use muster_sync::SINGLE_FILE;
 
 const READ_CONFIG: [&str; 3] = ["cat", "config", "--no-lock"];
@@ -34,7 +33,7 @@ const READ_CONFIG: [&str; 3] = ["cat", "config", "--no-lock"];
 const DATA_TAG: &str = "muster";
 /// Tag of definitions and settings, which older versions would take for volumes.
 const DEFINITION_TAG: &str = "muster-app";
-pub(super) const TOOL: Tool = Tool { app: APP, name: "restic" };
+pub(super) const TOOL: Tool = Tool { app: BACKUP_APP, name: "restic" };
 /// Where restored files appear in the container.
 const RESTORE_PATH: &str = "/restored";
 /// Number of snapshots that one call removes.

@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context) -> CliResult {
         let (backups, now) = (backups.as_ref().ok(), args::now());
         let sources = Sources { all: &all, names: &names, unlisted, backups, snapshots: None, now };
         let mut listing = rows::of(&sources);
-        if listing.needs_snapshots()
+        if listing.needs_snapshots
             && let Ok(Ok(stored)) = timeout(REPOSITORY_TIMEOUT, client.snapshots()).await
         {
             listing = rows::of(&Sources { snapshots: Some(&stored), ..sources });
@@ -99,7 +99,7 @@ async fn measure(
 }
 
 fn render(listing: &Listing, width: Option<u16>) -> String {
-    let Listing { data, notes, local_copies, others } = listing;
+    let Listing { data, notes, local_copies, others, .. } = listing;
     let [host, size] = ["HOST", "SIZE"].map(Column::new);
     let [app, standby, backup] = ["APP", "STANDBY COPY", "BACKUP"].map(Column::wrapping);
     let columns = [app, Column::new("VOLUME"), host, size, standby, backup];

@@ -12,10 +12,9 @@ use muster_api::{ClusterBackups, ClusterVolumes, DatabaseSync, VolumeView};
 use muster_logic::volumes::aside::{self, Reason};
 use muster_logic::volumes::moves::destination;
 use muster_logic::volumes::standby::SUFFIX;
-use muster_model::{AppName, LocalVolume, REHEARSAL_SUFFIX, Snapshot, WallSeconds, is_path_name};
-
-/// The app in the labels of the volumes that backups use.
-const BACKUP_APP: &str = "muster.backup";
+use muster_model::{
+    AppName, BACKUP_APP, LocalVolume, REHEARSAL_SUFFIX, Snapshot, WallSeconds, is_path_name,
+};
 
 /// The cell for a protection that cannot be checked right now.
 const UNKNOWN: &str = "unknown";
@@ -61,10 +60,12 @@ pub(super) struct Listing {
     pub(super) local_copies: Vec<Vec<String>>,
     /// Name, host, size and state.
     pub(super) others: Vec<Vec<String>>,
+    /// Whether only the repository can tell if some data has a backup.
+    pub(super) needs_snapshots: bool,
 }
 
 /// A volume or path on a host.
-struct Item {
+struct HostVolume {
     host: String,
     view: VolumeView,
 }
@@ -94,12 +95,13 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
                 let row = vec![name, host.clone(), size(*bytes), reason];
                 listing.local_copies.push(row);
             } else {
-                items.push(Item { host: host.clone(), view: view.clone() });
+                items.push(HostVolume { host: host.clone(), view: view.clone() });
             }
         }
     }
     add_unlisted(&mut items, &copies, sources);
-    let is_copied = |item: &Item| copies.iter().any(|it| it.from == item.host && it.has(item));
+    let is_copied =
+        |item: &HostVolume| copies.iter().any(|it| it.from == item.host && it.has(item));
     let (data, others): (Vec<_>, Vec<_>) =
         items.iter().partition(|item| item.is_in_use() || is_copied(item));
     let mut shown_in_sync = BTreeSet::new();
@@ -108,6 +110,8 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
         let standby = standby_cell(item, &copies, sources, &mut shown_in_sync);
         let is_per_host = data.iter().filter(|other| other.name() == item.name()).count() > 1;
         let backup = backup_cell(item, is_per_host, sources);
+        listing.needs_snapshots |= backup.is_none();
+        let backup = backup.unwrap_or_else(|| UNKNOWN.to_owned());
         let size = match &item.view.about {
             Some(reason) => {
                 listing.notes.push(format!("{}: `{name}` {reason}", item.host));
@@ -137,15 +141,18 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
 }
 
 /// Adds unlisted paths, and the data on silent hosts that is known from its standby copies.
-fn add_unlisted(items: &mut Vec<Item>, copies: &[StandbyCopy<'_>], sources: &Sources<'_>) {
+fn add_unlisted(items: &mut Vec<HostVolume>, copies: &[StandbyCopy<'_>], sources: &Sources<'_>) {
     let item = |name: &String, host: &str, size| {
         let apps = sources.names.mounts_of(name).map(|data| data.app.clone()).collect();
         let volume = LocalVolume { name: name.clone(), size, ..LocalVolume::default() };
-        Item { host: host.to_owned(), view: VolumeView { volume, apps, ..VolumeView::default() } }
+        HostVolume {
+            host: host.to_owned(),
+            view: VolumeView { volume, apps, ..VolumeView::default() },
+        }
     };
     for copy in copies.iter().filter(|it| sources.all.hosts.iter().all(|one| one.host != it.from)) {
         for name in &copy.data {
-            let is_current = |item: &Item| item.is_in_use() || item.host == copy.from;
+            let is_current = |item: &HostVolume| item.is_in_use() || item.host == copy.from;
             if !items.iter().any(|item| item.name() == name && is_current(item)) {
                 items.push(item(name, copy.from, None));
             }
@@ -194,7 +201,7 @@ fn state(view: &VolumeView) -> String {
 }
 
 fn standby_cell(
-    item: &Item,
+    item: &HostVolume,
     copies: &[StandbyCopy<'_>],
     sources: &Sources<'_>,
     shown_in_sync: &mut BTreeSet<String>,
@@ -223,8 +230,9 @@ fn standby_cell(
     .to_owned()
 }
 
-fn backup_cell(item: &Item, is_per_host: bool, sources: &Sources<'_>) -> String {
-    let Some(backups) = sources.backups else { return "-".to_owned() };
+/// Returns `None` if only the repository can tell whether the data has a backup.
+fn backup_cell(item: &HostVolume, is_per_host: bool, sources: &Sources<'_>) -> Option<String> {
+    let Some(backups) = sources.backups else { return Some("-".to_owned()) };
     let on = |is_wanted: &dyn Fn(&str) -> bool| {
         let hosts = backups.hosts.iter().filter(|host| is_wanted(&host.host));
         Vec::from_iter(hosts.flat_map(|host| &host.volumes).filter(|it| it.volume == *item.name()))
@@ -237,25 +245,16 @@ fn backup_cell(item: &Item, is_per_host: bool, sources: &Sources<'_>) -> String 
     let last = remembered.chain(stored.map(|it| it.at.0)).max();
     let last = last.map(|at| format!("{} ago", show::age(sources.now.0.saturating_sub(at))));
     let has_failed = on(&|host| host == item.host).iter().any(|it| it.failure.is_some());
-    match (last, has_failed) {
+    Some(match (last, has_failed) {
         (Some(last), true) => format!("failed; last {last}"),
         (None, true) => "failed".to_owned(),
         (Some(last), false) => last,
-        (None, false) if backups.settings.is_some() && sources.snapshots.is_none() => {
-            UNKNOWN.to_owned()
-        }
+        (None, false) if backups.settings.is_some() && sources.snapshots.is_none() => return None,
         (None, false) => "none".to_owned(),
-    }
+    })
 }
 
-impl Listing {
-    /// Returns true if only the repository can tell whether some data has a backup.
-    pub(super) fn needs_snapshots(&self) -> bool {
-        self.data.iter().any(|row| row.last().is_some_and(|backup| backup == UNKNOWN))
-    }
-}
-
-impl Item {
+impl HostVolume {
     fn name(&self) -> &String {
         &self.view.volume.name
     }
@@ -310,7 +309,7 @@ impl<'v> StandbyCopy<'v> {
         Some(Self { host, view, from, age, data })
     }
 
-    fn has(&self, item: &Item) -> bool {
+    fn has(&self, item: &HostVolume) -> bool {
         self.data.contains(item.name())
     }
 }
