@@ -103,7 +103,8 @@ pub trait Host: Sync {
     /// Records the identity of what has just been put into a volume.
     fn adopt(&self, name: &str) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Renames the files of the volume `original` from a place into a new volume, unless there are none.
+    /// Renames the files of the volume `original` from a place into a new volume, unless there are none. A folder
+    /// that has moved is kept even if it is empty.
     fn set_content_aside(
         &self,
         content: (&str, Place<'_>),

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use crate::fallback;
 use crate::host::{Host, Place};
 use muster_logic::core::StandbyEvent;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::folders;
+use muster_logic::volumes::standby::fallback::with_volume;
 use muster_logic::volumes::standby::work::{Former, orphan_reason};
-use muster_model::Failure;
+use muster_model::{Failure, WallSeconds};
 
 /// Deletes a standby copy.
 pub async fn unneeded_copy(host: &impl Host, name: &str) -> Result<(), Failure> {
@@ -71,7 +73,7 @@ pub async fn former_folder(host: &impl Host, path: &str) -> Result<(), Failure> 
         if host.exists(path).await? {
             let (reason, at) = match &takeover {
                 Some(takeover) => (Reason::Superseded, takeover.at),
-                None => (Reason::Moved, host.now().await),
+                None => (Reason::Moved, time_of_move(host, path).await?),
             };
             host.set_content_aside((path, Place::Volume(path)), reason, at).await?;
         }
@@ -82,4 +84,13 @@ pub async fn former_folder(host: &impl Host, path: &str) -> Result<(), Failure> 
         host.report(StandbyEvent::TookOver([path.to_owned()].into(), takeover.number)).await?;
     }
     Ok(())
+}
+
+/// Returns the time in the name of a folder that has moved. Whatever the clocks say, it marks the newest such copy, and
+/// one that belongs to the current fallback.
+async fn time_of_move(host: &impl Host, path: &str) -> Result<WallSeconds, Failure> {
+    let name = path.to_owned();
+    let since = host.query(move |core| Some(with_volume(&core.view(), &name)?.at)).await?;
+    let last = fallback::last_moved(host, path).await?.map(|old| WallSeconds(old.at.0 + 1));
+    Ok(since.into_iter().chain(last).fold(host.now().await, WallSeconds::max))
 }

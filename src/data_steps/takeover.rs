@@ -1,16 +1,16 @@
 //! Turns a standby copy into the actual volumes, and sets aside what is there under their names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::LOCK_TIMEOUT;
 use crate::host::{Content, Host, Place, StoredCopy, request};
+use crate::{LOCK_TIMEOUT, fallback, retire};
 use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
-use muster_logic::volumes::handover::is_half_installed;
+use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
 use muster_logic::volumes::moves;
-use muster_logic::volumes::standby::SUFFIX;
-use muster_model::{AppName, Failure, HostStandbys, Replay, is_path_name};
+use muster_logic::volumes::standby::work::{incoming_takeover, lost_copy};
+use muster_model::{AppName, Failure, HostStandbys, Replay, Takeover, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
 ///
@@ -43,7 +43,10 @@ pub async fn complete(
     }
     // A plan that this host has made but cannot store would be lost in a crash.
     host.commit(Event::Timer).await?;
-    install(host, app, promotion, &report).await?;
+    match report.fallbacks.get(&promotion.copy).filter(|old| old.number + 1 == promotion.number) {
+        Some(old) => fallback::install(host, app, promotion, old.at).await?,
+        None => install(host, app, promotion, &report).await?,
+    }
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
     host.observe().await;
     host.report(StandbyEvent::TookOver(names, promotion.number)).await?;
@@ -57,7 +60,8 @@ async fn install(
     report: &HostStandbys,
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
-    let lost = || Failure::from(format!("this host has lost its copy `{copy}{SUFFIX}`"));
+    let first = promotion.volumes.values().next().map_or(copy, |spec| &spec.name);
+    let lost = || lost_copy(first);
     let (stored, number) = (host.stored_copy(copy).await?.ok_or_else(lost)?, promotion.number);
     for (database, problem) in host.install_logs(copy, &stored).await? {
         let replayed = SyncEvent::Replayed(database, Replay { number, at: promotion.at, problem });
@@ -67,8 +71,7 @@ async fn install(
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
         if !present.remove(name) {
-            // An earlier attempt has renamed the part.
-            if host.content(part).await? == Content::Files || !host.exists(name).await? {
+            if !is_installed(host, report, (copy, name), number).await? {
                 return Err(lost());
             }
             host.adopt(name).await?;
@@ -91,6 +94,7 @@ async fn install(
             host.make_room(name, reason, state.at).await?;
         }
         host.create(&volume).await?;
+        host.report(StandbyEvent::Cleared(name.clone(), number)).await?;
         host.rename(part, name).await?;
         host.adopt(name).await?;
         tracing::info!(volume = name, "the volume failed over to its copy on this host");
@@ -105,4 +109,64 @@ async fn install(
         .await?;
     }
     Ok(())
+}
+
+/// Returns true if an earlier attempt has renamed the part of a copy into its volume.
+async fn is_installed(
+    host: &impl Host,
+    report: &HostStandbys,
+    (copy, volume): (&str, &str),
+    number: u64,
+) -> Result<bool, Failure> {
+    Ok(report.cleared.get(volume) == Some(&number)
+        && host.content(Place::Part { copy, volume }).await? != Content::Files
+        && host.exists(volume).await?)
+}
+
+/// Returns the volumes whose takeover waits for a copy that this host no longer has in full, with the takeover's number.
+/// The disk of the copy may only be late, so only a user can give it up.
+pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
+    let read = |core: &Core| {
+        let view = core.view();
+        let planned = view.plans.values().flat_map(|plan| plan.takeovers.keys());
+        let pending = planned.filter_map(|name| {
+            let takeover = incoming_takeover(&view, awaits_takeover(&view, name, view.me)?, name)?;
+            Some((name.clone(), takeover.clone()))
+        });
+        let own = view.state.standbys_of(view.me).cloned().unwrap_or_default();
+        (BTreeMap::from_iter(pending), own)
+    };
+    let (mut pending, own) = host.query(read).await?;
+    for (name, copy) in own.copies_and_fallbacks() {
+        let mut is_whole = true;
+        for volume in copy.volumes.iter().filter(|volume| pending.contains_key(*volume)) {
+            let Takeover { from, number, .. } = &pending[volume];
+            let is_there = if own.fallbacks.contains_key(name) {
+                host.exists(volume).await?
+                    || fallback::last_moved(host, volume).await?.is_some_and(|it| it.at >= copy.at)
+            } else if let Some(stored) = host.stored_copy(name).await? {
+                stored.present.contains(volume)
+                    || is_installed(host, &own, (name, volume), *number).await?
+            } else {
+                false
+            };
+            is_whole &= is_there && (&copy.from, copy.number + 1) == (from, *number);
+        }
+        pending.retain(|volume, _| !(is_whole && copy.volumes.contains(volume)));
+    }
+    Ok(pending.into_iter().map(|(name, takeover)| (name, takeover.number)).collect())
+}
+
+/// Ends a takeover from [`stuck`] without the data, and sets aside what is left of its copy.
+pub async fn give_up(host: &impl Host, volume: &str, number: u64) -> Result<(), Failure> {
+    let name = volume.to_owned();
+    let find = move |core: &Core| {
+        let copies = core.state().standbys_of(core.me()).into_iter().flat_map(|own| &own.copies);
+        let own = copies.filter(|(_, copy)| copy.volumes.contains(&name));
+        Vec::from_iter(own.map(|(copy, _)| copy.clone()))
+    };
+    for copy in host.query(find).await? {
+        retire::orphaned_copy(host, &copy).await?;
+    }
+    host.report(StandbyEvent::TookOver([volume.to_owned()].into(), number)).await
 }

@@ -24,6 +24,7 @@ mod freeze;
 mod gossip;
 mod handover;
 mod host_autoscaler;
+mod late_removals;
 mod missing;
 mod moves;
 mod network_changes;
@@ -52,6 +53,7 @@ use self::acknowledgements::Acknowledgements;
 pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
+use self::late_removals::LateRemovals;
 use self::missing::MissingData;
 use self::moves::Moves;
 use self::network_changes::Fingerprint;
@@ -176,6 +178,7 @@ pub struct Core {
     fence: Fence,
     missing: MissingData,
     moves: Moves,
+    late_removals: LateRemovals,
     /// Whether the previous agent knew nothing of handovers, until they are dropped.
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
@@ -275,6 +278,7 @@ impl Core {
             promoted: BTreeMap::new(),
             missing: MissingData::default(),
             moves: Moves::default(),
+            late_removals: LateRemovals::default(),
             names: None,
             refused: BTreeSet::new(),
             members: BTreeSet::new(),

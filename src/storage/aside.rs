@@ -38,7 +38,7 @@ pub async fn create(
 }
 
 /// Moves a folder with data of the volume `original` into a new volume. Returns the new path, or `None` if the folder
-/// is empty.
+/// is empty and not left by a move.
 ///
 /// # Errors
 ///
@@ -49,7 +49,9 @@ pub async fn set_folder_aside(
     reason: Reason,
     at: WallSeconds,
 ) -> Result<Option<PathBuf>, Failure> {
-    if is_empty(&content).await? {
+    // The folder may have to take over again, and must then be told from one that a user has deleted.
+    let is_fallback = reason == Reason::Moved && is_path_name(original);
+    if !is_fallback && is_empty(&content).await? {
         return Ok(None);
     }
     let content = disk::content(original, content).await?;

@@ -3,6 +3,7 @@
 use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
+use muster_logic::volumes::standby::sync_gaps::catching_up;
 use muster_logic::volumes::standby::{automatic_successor, groups, successor};
 use muster_model::{Assignment, Liveness, SealedRevision};
 
@@ -40,14 +41,17 @@ pub(super) fn annotate(
     let group = groups(revision).into_iter().find(|group| group.contains(name));
     let failover = group.and_then(|group| {
         let (subject, source) = ((&**revision, &group), (from, group.last_takeover(view)));
-        let (host, _) = successor(view, subject, source, None)?;
+        let (host, copy) = successor(view, subject, source, None)?;
         let (host, volume) = (view.host_name(host), group.name());
         let promote =
             format!("`muster volume failover {volume}` fails over to the copy on `{host}`");
         Some(match automatic_successor(view, subject, source) {
             _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
-            None => format!("{promote}, which is overdue"),
+            None => match catching_up(view, subject, copy) {
+                Some(name) => format!("{promote}, which may lack the last commits of `{name}`"),
+                None => format!("{promote}, which is overdue"),
+            },
         })
     });
     let reason = failover.map(|failover| format!("{}; {failover}", loss.reason));

@@ -12,6 +12,7 @@ use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
 use muster_logic::volumes::standby::sync::in_sync;
+use muster_logic::volumes::standby::sync_gaps::catching_up;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
@@ -101,6 +102,9 @@ pub(super) fn annotate_standbys(
                     true => format!("{age} old and has a log of later commits"),
                     false => format!("{age} old"),
                 };
+                let gap = catching_up(view, (revision, &group), copy)
+                    .map(|name| format!(" and may lack the last commits of `{name}`"))
+                    .unwrap_or_default();
                 let copy = format!("the copy on `{}`, which is {state}", view.host_name(host));
                 let advice = match countdown {
                     _ if from.is_some_and(|from| is_only_agent_down(view, from)) => {
@@ -115,7 +119,7 @@ pub(super) fn annotate_standbys(
                     {
                         "; a failover needs the witness, so check `muster doctor`".to_owned()
                     }
-                    None => format!("; `muster volume failover {name}` fails over to {copy}"),
+                    None => format!("; `muster volume failover {name}` fails over to {copy}{gap}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);
             } else if let Some(takeover) =

@@ -105,6 +105,7 @@ mod volumes {
     mod disks;
     mod expiry;
     mod failback;
+    mod fallback;
     mod file_sync;
     mod folders;
     mod locality;

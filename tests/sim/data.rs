@@ -17,6 +17,8 @@ pub(crate) mod contents;
 mod folders;
 mod host;
 pub(crate) mod interrupted_moves;
+pub(crate) mod late_removal;
+pub(crate) mod lost_copy;
 pub(crate) mod postgres;
 mod regressions;
 mod snapshots;
@@ -348,7 +350,7 @@ impl Model {
                 continue;
             };
             let host = index[&new.host];
-            let copies = [contents.of(host, name), contents.copied(host, name)];
+            let copies = [contents.of(host, name), self.world.successor_files(host, name)];
             ledger.confirmed.retain(|write| copies.iter().any(|copy| copy.contains(write)));
             ledger.n_takeovers = new.number;
         }

@@ -196,6 +196,16 @@ fn sync_promises_nothing_when_standby_and_writer_fail_in_turn() {
 }
 
 #[test]
+fn sync_loses_no_commit_when_the_writer_fails_between_two_sessions() {
+    run_seeds("sync_between_sessions", sync::writer_fails_between_sessions, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_does_not_hold_back_the_failover_of_a_stopped_database() {
+    run_seeds("sync_stopped", sync::stopped_database_fails_over, &[2, 3]);
+}
+
+#[test]
 fn sync_promises_nothing_after_a_promotion_in_a_minority() {
     run_seeds("sync_promotion", sync::promotion_in_a_minority, &[2, 3, 5]);
 }
@@ -325,13 +335,24 @@ fn move_survives_a_crash_of_either_agent() {
 }
 
 #[test]
-fn move_is_cancelled_if_its_target_dies_before_the_commit() {
+fn move_is_cancelled_or_fails_over_if_its_target_dies() {
     use data::interrupted_moves::{
-        Outcome::{AwaitsTarget, Source},
+        Outcome::{Fallback, Source},
         outcomes,
     };
     let found = outcomes(data::agent::Mishap::PowerCut);
-    assert!(found.is_superset(&[Source, AwaitsTarget].into()), "{found:?}");
+    assert!(found.is_superset(&[Source, Fallback].into()), "{found:?}");
+}
+
+#[test]
+fn app_fails_over_at_any_time_after_a_move() {
+    use data::interrupted_moves::Outcome::{Fallback, Standby};
+    use data::{Hosts, Setup, Shared};
+    for hosts in [Hosts::Witness, Hosts::Auto(3)] {
+        let setup = Setup { hosts, shared: Shared::FolderOfOtherService };
+        let found = data::interrupted_moves::target_dies_after_the_commit(setup);
+        assert_eq!(found, [Standby, Fallback].into(), "{hosts:?}");
+    }
 }
 
 #[test]
@@ -351,6 +372,21 @@ fn move_returns_to_its_source_if_the_install_fails() {
         outcomes,
     };
     assert_eq!(outcomes(data::agent::Mishap::BadDisk), [Source, Target].into());
+}
+
+#[test]
+fn takeover_with_a_lost_copy_waits_until_it_is_given_up() {
+    data::lost_copy::waits_until_it_is_given_up();
+}
+
+#[test]
+fn takeover_with_a_lost_copy_does_not_use_an_old_volume() {
+    data::lost_copy::old_volume_does_not_stand_in();
+}
+
+#[test]
+fn late_removal_deletes_nothing_on_a_host_whose_clock_is_behind() {
+    data::late_removal::keeps_the_volume_as_a_local_copy();
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::{BUSY_PERIOD, CoreHandle, IDLE_INTERVAL};
 use muster_api::{ApiError, ForgetData, MissingData};
+use muster_data_steps::takeover;
 use muster_docker::dynamic::Engine;
 use muster_engine_requests::anonymous_names;
 use muster_logic::core::Core;
@@ -236,10 +237,14 @@ impl Cluster {
         let (storage, host) = (&self.storage, &self.settings.name);
         let mut names: BTreeSet<String> =
             storage.known().into_keys().chain(storage.missing().into_keys()).collect();
-        names.retain(|name| {
+        let is_requested = |name: &String| {
             request.host.as_ref().is_none_or(|only| only == host)
                 && request.names.iter().any(|requested| is_within(name, requested))
-        });
+        };
+        let step_failed = |failure: Failure| ApiError::cluster(failure.reason);
+        let mut stuck = takeover::stuck(&self.local_host()).await.map_err(step_failed)?;
+        stuck.retain(|name, _| is_requested(name));
+        names.retain(|name| is_requested(name) && !stuck.contains_key(name));
         let failed = |error: muster_storage::StorageError| ApiError::cluster(error.sentence());
         let mut found = Vec::new();
         for name in names {
@@ -247,7 +252,14 @@ impl Cluster {
             let reason = absence.map(|absence| absence.to_string());
             found.extend(reason.map(|reason| MissingData { host: host.clone(), name, reason }));
         }
+        found.extend(stuck.keys().map(|name| {
+            let reason = "has lost the standby copy that was to take over".to_owned();
+            MissingData { host: host.clone(), name: name.clone(), reason }
+        }));
         if !request.dry_run {
+            for (name, number) in &stuck {
+                takeover::give_up(&self.local_host(), name, *number).await.map_err(step_failed)?;
+            }
             for MissingData { name, .. } in &found {
                 storage.forget(name).await.map_err(failed)?;
             }

@@ -114,7 +114,7 @@ impl Core {
         self.track_engines(now.moment);
         self.track_runs(now.moment);
         self.watch_standbys(now.moment);
-        self.advance_moves(None, self.is_settled(now), out);
+        self.advance_moves(now.wall, None, self.is_settled(now), out);
         self.plan_apps(now, out);
         self.report_lost_hosts(now.moment, out);
         self.reconcile_fleet(now, out);
@@ -274,6 +274,7 @@ impl Core {
         let given_up = self.missing.apply(now.moment, &view, machine.seen(), &mut desired);
         hold_for_snapshots(&mut desired, &view);
         let snapshots = reports(&view, machine);
+        self.late_removals.update(&view, &machine.seen().volumes, settled);
         let mut spared = None;
         if settled {
             let mut known = known_apps(&view, machine.seen());
@@ -282,6 +283,10 @@ impl Core {
             let owners: BTreeSet<_> = machine.seen().volumes.iter().map(|(_, app)| app).collect();
             for (app, known) in known.iter_mut().filter(|(app, _)| owners.contains(app)) {
                 known.removal = removal::order(&view, app, spared, now.wall);
+                known
+                    .removal
+                    .iter_mut()
+                    .for_each(|it| it.is_late |= self.late_removals.contains(app));
             }
             for (app, known) in &mut known {
                 let live = self.membership.members().iter();

@@ -71,7 +71,7 @@ impl Core {
             Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),
             Event::Frozen(volumes) => self.frozen = volumes,
             Event::Paused(volumes) => self.paused = volumes,
-            Event::Standby(news) => self.handle_standby(*news, out),
+            Event::Standby(news) => self.handle_standby(now, *news, out),
             Event::Promoted(volume, host) => self.promote(volume, host),
             Event::BackedUp(report) => {
                 self.publish_record(RecordKey::Backups, &Fact::Backups(report), out)

@@ -16,7 +16,10 @@ use crate::membership::Membership;
 use crate::view::ClusterView;
 use crate::volumes::planned_data;
 use crate::volumes::shares::FAST_MEMBERS_MAX;
-use crate::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, written_groups};
+use crate::volumes::standby::fallback::moving_groups;
+use crate::volumes::standby::{
+    Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, written_groups,
+};
 use crate::volumes::witness::{Leases, peer_of};
 use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, ReplicaId};
 
@@ -182,7 +185,9 @@ impl Fence {
                 }
             }
         }
-        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto) || !terminating.is_empty();
+        let is_auto = guards.iter().flatten().any(|guard| guard.is_auto)
+            || !terminating.is_empty()
+            || !arriving(view).is_empty();
         self.overdue.extend(terminating.into_iter().filter(|_| is_overdue));
         let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
         (voters.unwrap_or_default(), Some(volumes))
@@ -249,7 +254,7 @@ impl Fence {
         let here =
             view.plans.values().filter(|plan| plan.pins.values().any(|host| host == view.me));
         let all = here.filter_map(|plan| view.state.winner(&plan.app)).flat_map(groups);
-        let auto = all.filter(|group| group.rules.auto);
+        let auto = all.filter(|group| group.rules.auto).chain(arriving(view));
         let mut volumes: BTreeSet<String> =
             auto.flat_map(|group| group.volumes.into_keys()).collect();
 
@@ -321,6 +326,14 @@ impl Fence {
 
 fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>) -> bool {
     membership.last_majority(members).is_some_and(|last| now.since(last) < SLOW.contact)
+}
+
+/// Returns the groups with automatic failover that are moving to this host. Other hosts have to know that it fences them
+/// before the move commits, because it may fail right afterwards.
+fn arriving(view: &ClusterView<'_>) -> Vec<Group> {
+    let sets = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.moves.sets);
+    let all = sets.filter(|set| set.to == *view.me).flat_map(|set| moving_groups(view, set));
+    all.filter(|group| group.rules.auto).collect()
 }
 
 /// Returns true if a replica mounts local data with a matching name.

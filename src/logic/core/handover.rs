@@ -7,6 +7,7 @@ use crate::volumes::handover::{
     Handover, awaits_takeover, handover, is_arriving, may_be_outdated, valid,
 };
 use crate::volumes::moves::ordering_revision;
+use crate::volumes::standby::fallback;
 use crate::volumes::uses::uses;
 use crate::volumes::{may_mount, planned_data, planned_revision};
 use muster_model::{Plan, SealedRevision};
@@ -82,14 +83,18 @@ impl Core {
         self.update_standbys(out, |report| report.done.extend(open));
     }
 
-    /// Forgets handovers that no longer apply, and all of them if an older version has run since: older versions move
-    /// volumes without updating handovers.
+    /// Forgets handovers and fallbacks that no longer apply, and all of them if an older version has run since: older
+    /// versions move volumes without updating handovers.
     pub(super) fn prune_handovers(&mut self, out: &mut Vec<Effect>) {
         let follows_older = std::mem::take(&mut self.follows_older_version);
         if self.state.standbys_of(&self.me).is_some_and(|own| !own.handed_over.is_empty()) {
             let mut valid = valid(&self.view());
             valid.retain(|_, _| !follows_older);
             self.update_standbys(out, |report| report.handed_over = valid);
+        }
+        if let Some(own) = self.state.standbys_of(&self.me).filter(|it| !it.fallbacks.is_empty()) {
+            let valid = fallback::valid(&self.view(), own);
+            self.update_standbys(out, |report| report.fallbacks = valid);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::host::operation::Observation;
 use crate::view::ClusterView;
 use crate::volumes::moves::protocol::{Draft, Work};
 use crate::volumes::moves::{RequestId, Step, Task};
-use muster_model::{Fact, RecordKey, is_within};
+use muster_model::{Fact, RecordKey, WallSeconds, is_within};
 
 /// What the core remembers about moves, besides its record.
 #[derive(Debug, Clone, Default)]
@@ -50,6 +50,7 @@ impl Core {
     /// Advances moves, with the result of a task if there is one. New moves only begin once the state is `settled`.
     pub(super) fn advance_moves(
         &mut self,
+        now: WallSeconds,
         result: Option<((RequestId, Step), Result<(), String>)>,
         settled: bool,
         out: &mut Vec<Effect>,
@@ -67,7 +68,7 @@ impl Core {
         draft.update_outgoing();
         draft.update_incoming();
         if let Some((task, result)) = result {
-            draft.complete(task, result);
+            draft.complete(task, result, now);
             draft.update_outgoing();
         }
         if settled && !self.steps_aside {

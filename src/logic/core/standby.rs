@@ -25,6 +25,8 @@ pub enum StandbyEvent {
     Stalled(String, Option<String>),
     /// The host has removed a copy.
     Removed(String),
+    /// The host is about to rename a copy into this empty volume, for the takeover with this number.
+    Cleared(String, u64),
     /// Volumes continue from this host's copy, or were put aside, by the takeover with this number.
     TookOver(BTreeSet<String>, u64),
     /// The host is about to send the last changes of a volume to a host with a released version.
@@ -71,21 +73,27 @@ impl Core {
         self.step_sync(None, out);
     }
 
-    pub(super) fn handle_standby(&mut self, event: StandbyEvent, out: &mut Vec<Effect>) {
+    pub(super) fn handle_standby(&mut self, now: Now, event: StandbyEvent, out: &mut Vec<Effect>) {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
         match event {
             StandbyEvent::Witnessed(round, result) => return self.finish_round(round, result, out),
             StandbyEvent::Sync(event) => return self.step_sync(Some(event), out),
             StandbyEvent::MoveStep(task, result) => {
-                return self.advance_moves(Some((task, result)), false, out);
+                return self.advance_moves(now.wall, Some((task, result)), false, out);
             }
-            StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
+            StandbyEvent::Copied(name, copy) => {
+                report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&copy.volumes));
+                report.copies.insert(name, copy);
+            }
             StandbyEvent::Stalled(name, Some(reason)) => _ = report.stalled.insert(name, reason),
             StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),
             StandbyEvent::Snapshot(app, done) => _ = report.snapshots.insert(app, done),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
+            StandbyEvent::Cleared(volume, number) => _ = report.cleared.insert(volume, number),
             StandbyEvent::TookOver(volumes, number) => {
+                report.cleared.retain(|volume, _| !volumes.contains(volume));
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
+                report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));
                 let view = self.view();
                 for volume in &volumes {
                     // The plan of an app that is down may only know earlier takeovers.
@@ -136,7 +144,7 @@ impl Core {
         let is_copied = self
             .state
             .standbys()
-            .any(|(_, report)| report.copies.values().any(|copy| copy.from == self.me));
+            .any(|(_, report)| report.copies_and_fallbacks().any(|(_, copy)| copy.from == self.me));
         let has_reported =
             self.state.standbys_of(&self.me).is_some_and(|own| !own.overdue.is_empty());
         if self.state.is_removed(&self.me) || !is_copied && !has_reported {

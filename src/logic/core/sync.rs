@@ -7,7 +7,7 @@ use muster_data::{SyncInput, SyncView, SyncWitness};
 use super::{Core, Effect};
 use crate::volumes::missing::needs;
 use crate::volumes::standby::sync::{candidates, obstacle};
-use crate::volumes::standby::takeover_host;
+use crate::volumes::standby::{sync_gaps, takeover_host};
 use crate::volumes::witness::peer_of;
 use muster_model::{
     AppName, Database, HostId, HostSync, Replay, ReplicaId, SyncNote, SyncSession, SyncStage,
@@ -29,6 +29,8 @@ pub enum SyncEvent {
     Noted(String, SyncNote),
     /// This host cannot receive the log of another host's session, for this reason.
     Failed(HostId, u64, String),
+    /// This host stops receiving the log of another host's session, because its agent is about to restart.
+    Leaving(HostId, u64),
     /// This host has added a log to a copy that takes over.
     Replayed(String, Replay),
 }
@@ -80,6 +82,8 @@ impl Core {
             let theirs = self.state.standbys_of(host).filter(|_| !self.state.is_removed(host));
             theirs.is_some_and(|it| it.sync.ledger.sessions.values().any(|it| it.id == *id))
         });
+        sync.restarts
+            .retain(|(host, id)| sync.failures.iter().any(|it| (&it.0, it.1) == (host, *id)));
         if !self.state.is_removed(&self.me) {
             self.update_standbys(out, |report| report.sync = sync);
         }
@@ -88,11 +92,14 @@ impl Core {
     /// Ends the sessions that cannot go on, and drops the notes about services that are gone.
     pub(super) fn review_sync(&mut self, now: WallSeconds, out: &mut Vec<Effect>) {
         self.step_sync(None, out);
-        let has_services = |it: &&HostSync| !it.ledger.sessions.is_empty() || !it.notes.is_empty();
-        let Some(sync) = self.sync().filter(has_services).filter(|_| self.observed) else { return };
+        let has_services = |it: &HostSync| !it.ledger.sessions.is_empty() || !it.notes.is_empty();
+        if !self.observed || !self.state.standbys().any(|(_, report)| has_services(&report.sync)) {
+            return;
+        }
         let view = self.view();
         let wanted = candidates(&view, &self.machine.seen().containers, now);
-        let open = sync.ledger.sessions.iter().filter(|(_, session)| session.stage.is_open());
+        let sessions = self.sync().into_iter().flat_map(|own| &own.ledger.sessions);
+        let open = sessions.filter(|(_, session)| session.stage.is_open());
         let ends = Vec::from_iter(open.filter_map(|(name, session)| {
             let note = obstacle(&view, session, wanted.get(name))?;
             Some(SyncEvent::End(name.clone(), session.id, note))
@@ -101,7 +108,11 @@ impl Core {
             self.step_sync(Some(end), out);
         }
         if !self.state.is_removed(&self.me) {
-            self.update_standbys(out, |own| own.sync.notes.retain(|it, _| wanted.contains_key(it)));
+            let mut sync = self.sync().cloned().unwrap_or_default();
+            let starting = self.machine.all_starting();
+            let starting = starting.map(|(it, _)| database_name(&it.app, &it.service)).collect();
+            sync_gaps::review(&self.view(), &mut sync, (&wanted, &starting), now);
+            self.update_standbys(out, |own| own.sync = sync);
         }
     }
 
@@ -138,18 +149,32 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
         }
         SyncEvent::End(name, id, note) => {
             if sync.ledger.stage(&name, id).is_some_and(SyncStage::is_open) {
-                sync.notes.insert(name.clone(), note);
+                add_note(sync, name.clone(), note);
             }
             return Some(SyncInput::End(name, id));
         }
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
-        SyncEvent::Noted(name, note) => _ = sync.notes.insert(name, note),
+        SyncEvent::Noted(name, note) => add_note(sync, name, note),
         SyncEvent::Failed(host, id, reason) => {
             if !sync.failures.iter().any(|known| (&known.0, known.1) == (&host, id)) {
                 sync.failures.push((host, id, reason));
             }
         }
+        SyncEvent::Leaving(host, id) => {
+            sync.restarts.insert((host.clone(), id));
+            return apply(sync, SyncEvent::Failed(host, id, "its agent has restarted".to_owned()));
+        }
         SyncEvent::Replayed(name, replay) => _ = sync.replays.insert(name, replay),
     }
     None
+}
+
+/// Replaces the note about a service. Only a server that had a standby, and has not lost it, counts as interrupted.
+fn add_note(sync: &mut HostSync, name: String, note: SyncNote) {
+    let note = match (sync.notes.get(&name), note) {
+        (None | Some(SyncNote::Interrupted(_)), note) => note,
+        (Some(_), SyncNote::Interrupted(reason)) => SyncNote::Behind(reason),
+        (_, note) => note,
+    };
+    sync.notes.insert(name, note);
 }

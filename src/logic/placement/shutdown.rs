@@ -10,6 +10,7 @@ use crate::plan::gang::gang_of;
 use crate::view::ClusterView;
 use crate::volumes::protection::running;
 use crate::volumes::standby;
+use crate::volumes::standby::sync_gaps::catching_up;
 use muster_model::{
     Assignment, Availability, Deployment, HostId, HostWanted, Liveness, Phase, ReplicaId,
     WallSeconds,
@@ -94,6 +95,7 @@ pub fn outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Outcom
 }
 
 /// Returns the volumes of this host that would fail over while it is off, each with the time of its newest copy.
+/// That time is zero while the copy lacks commits of a database.
 pub fn failing_over(view: &ClusterView<'_>) -> BTreeMap<String, WallSeconds> {
     let mut all = BTreeMap::new();
     for revision in running(view) {
@@ -108,7 +110,9 @@ pub fn failing_over(view: &ClusterView<'_>) -> BTreeMap<String, WallSeconds> {
                 (view.me, group.last_takeover(view)),
                 None,
             ) {
-                all.extend(group.volumes.keys().map(|name| (name.clone(), copy.at)));
+                let is_usable = catching_up(view, (revision, group), copy).is_none();
+                let at = if is_usable { copy.at } else { WallSeconds::default() };
+                all.extend(group.volumes.keys().map(|name| (name.clone(), at)));
             }
         }
     }

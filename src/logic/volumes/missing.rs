@@ -7,13 +7,13 @@ use super::copyable::skip_reason;
 use super::folders::has_single_replica;
 use super::handover::{is_in_transit, moved_to};
 use super::protection::is_disposable;
-use super::standby::Group;
+use super::standby::{Group, fallback};
 use super::{last_run, planned_revision};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Cause, DataLoss, Deployment, HostId, Intent, MountSource, Revision,
-    SealedRevision,
+    SealedRevision, is_path_name,
 };
 
 /// The apps that have used some data, each with the sequence of its revision at the time.
@@ -178,7 +178,8 @@ fn all_have_later_revision(
 /// Returns true if an app may yet look for data on this host, although no replica needs it now.
 pub fn is_expected(view: &ClusterView<'_>, name: &str, users: &Users) -> bool {
     users.keys().any(|app| last_run(view, app).is_some())
-        && moved_to(view, name, view.me).is_none()
+        && (moved_to(view, name, view.me).is_none()
+            || !is_path_name(name) && fallback::with_volume(view, name).is_some())
         && !is_released(view, users)
 }
 
@@ -189,14 +190,18 @@ pub fn describe(name: &str, reason: &str) -> String {
 
 /// Says what to do about missing data.
 pub fn remedy(name: &str) -> String {
+    let command = forget_command(name);
+    format!("bring it back, restore its backup, or continue with what is there now: `{command}`")
+}
+
+/// Returns the command that gives up data.
+pub(super) fn forget_command(name: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
     let word = match name.chars().all(is_plain) {
         true => name.to_owned(),
         false => format!("'{}'", name.replace('\'', r"'\''")),
     };
-    format!(
-        "bring it back, restore its backup, or continue with what is there now: `muster volume forget {word}`"
-    )
+    format!("muster volume forget {word}")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use muster_model::{
 };
 use muster_reconcile::RemovalOrder;
 
-/// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
+/// A removal that is older than this only sets the volumes aside. The core also detects late removals without a clock.
 const DELETE_WINDOW: Duration = Duration::from_secs(60);
 
 /// What `down -v` does with the volumes of an app.

@@ -1,10 +1,12 @@
 //! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
 //! can take over. The planner decides when, and [`work`] says what this host has to do.
 
+pub mod fallback;
 mod freshness;
 pub mod health;
 mod keepers;
 pub mod sync;
+pub mod sync_gaps;
 pub mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,6 +152,9 @@ impl Group {
         pins: &BTreeMap<String, HostId>,
     ) -> Option<HostId> {
         let pinned = self.host(pins)?;
+        if let Some(target) = fallback::lost_target(view, self, pinned) {
+            return Some(target.clone());
+        }
         (!self.volumes.keys().any(|name| has_left(view, name, pinned))).then(|| pinned.clone())
     }
 
@@ -346,7 +351,7 @@ pub fn successor<'a>(
     });
     let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
     let copies = hosts.flat_map(|(host, _)| {
-        let own = view.state.standbys_of(host).into_iter().flat_map(|report| &report.copies);
+        let own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies_and_fallbacks());
         own.map(move |(name, copy)| (*host, name, copy))
     });
     let copies = copies.filter(|(_, name, copy)| {
@@ -368,7 +373,11 @@ pub fn successor<'a>(
     // of about the same age.
     let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
     let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
-    copies.max_by_key(|(host, copy)| (sync::in_sync(view, host, copy).len(), reach(copy), *host))
+    copies.max_by_key(|(host, copy)| {
+        // A fallback is older than any copy from the same host.
+        let mut own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies.values());
+        (sync::in_sync(view, host, copy).len(), own.any(|it| it == *copy), reach(copy), *host)
+    })
 }
 
 /// Returns the host on which a volume has continued from a copy, according to the latest plan with that takeover.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_data::{DataId, Ledger, Operation, RequestId, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, HostId, RevisionId, ServiceName, VolumeSpec};
+use crate::{AppName, HostId, RevisionId, ServiceName, VolumeSpec, WallSeconds};
 
 /// A host's part in moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +35,9 @@ pub struct SetMove {
     pub revisions: BTreeMap<AppName, RevisionId>,
     /// Number of the last takeover before the move. A later one supersedes the move.
     pub takeover: u64,
+    /// When the target got the last changes, by its clock. Only the target's entry has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synced_at: Option<WallSeconds>,
     /// Why this host has abandoned the move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

@@ -14,10 +14,17 @@ pub struct HostStandbys {
     /// The host's complete copies, by the first volume of each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, StandbyCopy>,
+    /// The old files of data that has just moved away, by the name of its copy. They count as a copy from the new host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fallbacks: BTreeMap<String, StandbyCopy>,
     /// Number of the last [`Takeover`] that this host applied to each volume, either by promoting its copy or by
     /// setting the old volume aside.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub done: BTreeMap<String, u64>,
+    /// The volumes that this host has cleared for a copy, with the number of the unfinished [`Takeover`]. Without an
+    /// entry, a volume of that name has older data.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cleared: BTreeMap<String, u64>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host
     /// stops writing to them without contact to more than half of these members, so as many others may decide.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -68,6 +75,13 @@ pub struct HostStandbys {
     /// The host's part in synchronous replication.
     #[serde(default, skip_serializing_if = "HostSync::is_unused")]
     pub sync: HostSync,
+}
+
+impl HostStandbys {
+    /// Returns everything that could take over on this host, by name.
+    pub fn copies_and_fallbacks(&self) -> impl Iterator<Item = (&String, &StandbyCopy)> {
+        self.copies.iter().chain(&self.fallbacks)
+    }
 }
 
 /// A host's announcement that it may take over from its peer through a witness.

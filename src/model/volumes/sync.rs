@@ -1,6 +1,6 @@
 //! Synchronous replication of PostgreSQL services to the host of a standby copy (`x-standby: {sync: true}`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use muster_data::SyncStage;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,10 @@ pub struct HostSync {
     pub notes: BTreeMap<String, SyncNote>,
     /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
+    /// Those of the `failures` that are only a planned stop of the host's agent.
+    pub restarts: BTreeSet<(HostId, u64)>,
+    /// Since when each [interrupted](SyncNote::Interrupted) server has been stopped. A later copy has all its commits.
+    pub stopped: BTreeMap<String, WallSeconds>,
     /// What became of the log of each database at its last takeover by this host.
     pub replays: BTreeMap<String, Replay>,
 }
@@ -49,8 +53,10 @@ pub enum SyncNote {
     NotPostgres,
     /// The setup of the service or the cluster rules out synchronous replication, for this reason.
     Declined(String),
-    /// Commits will wait for the standby again once this problem has passed.
+    /// The standby or the connection to it has failed, for this reason. An ordinary copy may take over by itself.
     Behind(String),
+    /// The server is between two sessions, for this reason. A copy that lacks commits only takes over on request.
+    Interrupted(String),
 }
 
 /// A log that continues a standby copy.

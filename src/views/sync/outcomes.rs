@@ -9,6 +9,7 @@ use muster_logic::volumes::shares::{fails_over, time_until_fenced};
 use muster_logic::volumes::standby::sync::{
     Recovery, SyncState, in_sync, is_replayed, recoveries, states,
 };
+use muster_logic::volumes::standby::sync_gaps::was_stopped;
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, WallSeconds, database_name};
 
@@ -119,6 +120,7 @@ fn lagging(
     let reasons = all.filter_map(|(service, state)| {
         let name = database_name(app, &service);
         let reason = match state {
+            _ if was_stopped(view, (&takeover.from, &name), takeover.copied) => return None,
             SyncState::Unknown if is_replayed(view, takeover, &name) => UNSURE.to_owned(),
             SyncState::Unknown | SyncState::NotPostgres => return None,
             SyncState::InSync(host) | SyncState::CatchingUp(host) if host != takeover.host => {

@@ -80,7 +80,7 @@ fn check_reduced(cluster: &Cluster, state: &str) {
     assert_eq!(alerts, [(DB.to_owned(), message)].into());
     let prediction = cluster.look(|view| whatif::of_host(view, "name1", NOW)).unwrap();
     let text = format!("{prediction:?}");
-    assert!(!text.contains("no commit") && !text.contains("in sync"), "{text}");
+    assert!(!text.contains("no commit") && !text.contains("is in sync"), "{text}");
 }
 
 #[test]
@@ -159,9 +159,9 @@ fn prediction_promises_every_commit_only_in_sync() {
     let predict = |cluster: &Cluster, host| cluster.look(|view| whatif::of_host(view, host, NOW));
     session(&mut cluster, 2, 1);
     let behind = predict(&cluster, "name1").unwrap();
-    assert_eq!(behind.summary, "1 replica moves, writes of the last 30 s are lost");
+    assert_eq!(behind.summary, "1 replica waits, writes of the last 30 s are lost");
     let detail = "this includes commits of `shop/db`, because its copy is catching up";
-    assert!(behind.impacts[0].detail.ends_with(detail), "{behind:?}");
+    assert!(behind.impacts.iter().any(|it| it.detail.ends_with(detail)), "{behind:?}");
     session(&mut cluster, 2, 2);
     let safe = predict(&cluster, "name1").unwrap();
     let summary =

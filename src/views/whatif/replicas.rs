@@ -7,6 +7,7 @@ use muster_api::{Impact, ImpactKind};
 use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
 use muster_logic::volumes::shares::{takeover_delay, writer_of};
+use muster_logic::volumes::standby::sync_gaps::catching_up;
 use muster_logic::volumes::standby::{
     MEMBERS_MAX, MEMBERS_MIN, automatic_successor, groups, writes,
 };
@@ -186,7 +187,12 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
     let promote = format!("after a failure, run `muster volume failover {}`", group.name());
     let source = (outage.host, group.last_takeover(outage.view));
     let is_overdue = automatic_successor(outage.view, (outage.revision, &group), source).is_none();
-    match outage.standby(&group) {
+    let standby = outage.standby(&group);
+    let gap = standby.and_then(|(_, it)| catching_up(outage.view, (outage.revision, &group), it));
+    if let Some(name) = gap.filter(|_| group.rules.auto) {
+        return format!("wait until `muster volume ls` shows `{name}` in sync; or, {promote}");
+    }
+    match standby {
         None => "no usable standby copy exists yet; check `muster volume ls` and `muster doctor`"
             .to_owned(),
         Some(_) if group.rules.auto && is_overdue => {

@@ -363,7 +363,7 @@ impl Model {
             (host.clone(), self.world.index[self.core(at).coordinator(&revision.app)]);
         self.world.can_reach(at, coordinator).then_some(())?;
         for (name, ledger) in self.ledgers.iter_mut().filter(|(name, _)| volumes.contains(**name)) {
-            let copy = self.world.contents.copied(self.world.index[&host], name);
+            let copy = self.world.successor_files(self.world.index[&host], name);
             ledger.confirmed.retain(|write| copy.contains(write));
         }
         self.world.event(coordinator, Event::Promoted(name.to_owned(), host));

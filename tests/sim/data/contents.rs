@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_docker::{CreateContainer, EngineError};
+use muster_logic::volumes::aside::split;
 use muster_logic::volumes::standby::SUFFIX;
+use muster_logic::volumes::standby::fallback::with_volume;
 use muster_model::{ContainerState, DataLoss, MountSource, StandbyCopy, is_path_name};
 
 use super::FOLDER;
@@ -50,6 +52,14 @@ impl Contents {
         own.filter_map(|(_, (_, parts))| parts.get(name)).flatten().copied().collect()
     }
 
+    /// Returns what the last move has set aside of a folder on a host.
+    pub(crate) fn left_by_move(&self, host: usize, path: &str) -> Writes {
+        let mut own = self.volumes.iter().filter(|((on, name), _)| {
+            *on == host && split(name).is_some_and(|(original, _)| original == path)
+        });
+        own.next_back().map(|(_, writes)| writes.clone()).unwrap_or_default()
+    }
+
     /// Returns everything on all disks, with its host.
     pub(crate) fn all(&self) -> impl Iterator<Item = (usize, &Writes)> {
         let volumes = self.volumes.iter().map(|((host, _), writes)| (*host, writes));
@@ -78,6 +88,18 @@ pub(super) fn standby(name: &str) -> String {
 impl World {
     pub(crate) fn has_volume(&self, host: usize, name: &str) -> bool {
         self.hosts[host].engine.volume(name).is_ok_and(|found| found.is_some())
+    }
+
+    /// Returns the writes with which a host would take over a volume or folder.
+    pub(super) fn successor_files(&self, host: usize, name: &str) -> Writes {
+        let core = self.hosts[host].core.as_ref();
+        if core.is_none_or(|core| with_volume(&core.view(), name).is_none()) {
+            return self.contents.copied(host, name);
+        }
+        let in_place = self.contents.volumes.get(&(host, name.to_owned())).cloned();
+        in_place
+            .filter(|it| !it.is_empty())
+            .unwrap_or_else(|| self.contents.left_by_move(host, name))
     }
 
     /// Returns true if the agent of one host can talk to that of another.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use muster_data_steps::{Content, Host, Place, StoredCopy};
 use muster_docker::{CreateVolume, EngineError, Labelled};
 use muster_logic::core::{Core, Event};
-use muster_logic::volumes::aside::Reason;
+use muster_logic::volumes::aside::{APP, Reason, SetAsideVolume, split};
 use muster_logic::volumes::moves::{destination, is_sealed};
-use muster_model::{ContainerState, Failure, HostId, WallSeconds, is_path_name};
+use muster_model::{ContainerState, Failure, HostId, VolumeSpec, WallSeconds, is_path_name};
 
 use super::agent::Agent;
 use super::contents::{Writes, data_of, standby};
@@ -45,6 +45,11 @@ impl From<Place<'_>> for Folder {
 
 fn failed(error: EngineError) -> Failure {
     error.to_string().into()
+}
+
+/// Returns true for a folder that services mount.
+fn is_original(name: &str) -> bool {
+    is_path_name(name) && destination(name).is_none() && split(name).is_none()
 }
 
 fn check(holds: bool, otherwise: &str) -> Result<(), Failure> {
@@ -142,7 +147,7 @@ impl Host for Agent {
         let name = name.to_owned();
         self.call(move |world, host| {
             let is_listed = world.hosts[host].engine.volume(&name).map_err(failed)?.is_some();
-            let is_original = is_path_name(&name) && destination(&name).is_none();
+            let is_original = is_original(&name);
             Ok(is_listed && (!is_original || world.files(host, &Folder(None, name))?.is_some()))
         })
         .await
@@ -196,7 +201,7 @@ impl Host for Agent {
     async fn remove(&self, name: &str) -> Result<(), Failure> {
         let name = name.to_owned();
         self.write(move |world, host| {
-            let is_original = is_path_name(&name) && destination(&name).is_none();
+            let is_original = is_original(&name);
             check(!world.contents.lacks_disk(host, &name), "the disk is missing")?;
             check(!is_original || world.contents.of(host, &name).is_empty(), "it is not empty")?;
             world.delete_volume(host, &name).map(drop).map_err(failed)
@@ -223,10 +228,18 @@ impl Host for Agent {
 
     async fn set_content_aside(
         &self,
-        (_, place): (&str, Place<'_>),
-        _: Reason,
-        _: WallSeconds,
+        (original, place): (&str, Place<'_>),
+        reason: Reason,
+        at: WallSeconds,
     ) -> Result<(), Failure> {
+        // Only these local copies are ever read again, so the others need no name.
+        if reason == Reason::Moved && is_path_name(original) {
+            let name = SetAsideVolume { original: original.to_owned(), reason, at }.name();
+            let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
+            self.create(&CreateVolume { app: APP.to_owned(), key: reason.key().to_owned(), spec })
+                .await?;
+            return self.rename(place, &name).await;
+        }
         let folder = Folder::from(place);
         self.write(move |world, host| world.move_aside(host, &folder)).await
     }

@@ -16,10 +16,10 @@ const RECOVERY_TIME: Duration = Duration::from_secs(45);
 pub(crate) enum Outcome {
     Source,
     Target,
-    /// On the third host, from its standby copy.
+    /// On the host with a standby copy.
     Standby,
-    /// Nowhere, because the data belongs to the target, which is off.
-    AwaitsTarget,
+    /// On the source again, with its old files, after the move had committed.
+    Fallback,
 }
 
 /// Returns the outcomes of a mishap after each write of a move.
@@ -45,19 +45,44 @@ fn outcome(mishap: Mishap, n_writes: u32) -> Option<Outcome> {
     let hosts_of =
         |name| Vec::from_iter(model.members().filter(|host| world.is_mounted(*host, name)));
     let hosts: BTreeSet<Vec<usize>> = SETUP.data().iter().copied().map(hosts_of).collect();
+    let has_failed_over = model.ledgers[model.shared()].n_takeovers > 0;
     let outcome = match Vec::from_iter(hosts.iter().map(Vec::as_slice))[..] {
+        [[host]] if *host == source && has_failed_over => Outcome::Fallback,
         [[host]] if *host == source => Outcome::Source,
         [[host]] if *host == target => Outcome::Target,
         [[_]] => Outcome::Standby,
-        [[]] => {
-            let record = model.core(standby).state().standbys_of(&world.hosts[source].id);
-            let has_committed =
-                record.is_some_and(|record| record.handed_over.len() == SETUP.data().len());
-            assert!(has_committed && !world.hosts[target].powered, "the services stay down");
-            Outcome::AwaitsTarget
-        }
+        [[]] => panic!("the services stay down"),
         _ => panic!("the set is split: {hosts:?}"),
     };
     model.recover();
     Some(outcome)
+}
+
+/// Cuts the power of the target at growing times after the commit, and returns what takes over.
+pub(crate) fn target_dies_after_the_commit(setup: Setup) -> BTreeSet<Outcome> {
+    let outcome = |n_steps: u64| {
+        let mut model = Model::launch(setup, n_steps, true);
+        let source = model.owner().expect("the apps run");
+        let target = model.world.others(source)[0];
+        model.take((source, Action::Move(target, false), 0)).expect("nothing is in the way");
+        let record = |model: &Model| {
+            let core = model.core(source);
+            core.state().standbys_of(core.me()).cloned().unwrap_or_default()
+        };
+        for _ in 0..1_000 {
+            if record(&model).handed_over.is_empty() {
+                model.advance(Duration::from_millis(20));
+            }
+        }
+        model.advance(Duration::from_millis(100 * n_steps * n_steps));
+        let is_fallback = !record(&model).fallbacks.is_empty();
+        println!("{n_steps}: the source has a fallback: {is_fallback}");
+        model.world.power_off(target);
+        model.advance(RECOVERY_TIME);
+        let runs = |host: &usize| setup.data().iter().all(|it| model.world.is_mounted(*host, it));
+        let host = model.members().find(runs).expect("the services run again");
+        model.recover();
+        if is_fallback && host == source { Outcome::Fallback } else { Outcome::Standby }
+    };
+    (0..12).map(outcome).collect()
 }

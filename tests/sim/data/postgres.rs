@@ -200,8 +200,7 @@ impl World {
         self.hosts[host].core.as_ref()?.sync()?.ledger.sessions.get(DATABASE)
     }
 
-    fn end_session(&mut self, host: usize, id: u64, reason: &str) {
-        let note = SyncNote::Behind(reason.to_owned());
+    fn end_session(&mut self, host: usize, id: u64, note: SyncNote) {
         self.report_sync(host, SyncEvent::End(DATABASE.to_owned(), id, note));
     }
 
@@ -242,8 +241,14 @@ impl World {
             (SyncStage::Ended, _) => {
                 self.report_sync(host, SyncEvent::Released(DATABASE.to_owned(), id));
             }
-            _ if !is_own => self.end_session(host, id, "its agent has restarted"),
-            _ if silence >= Some(SILENCE_MAX) => self.end_session(host, id, "it is silent"),
+            _ if !is_own => self.end_session(
+                host,
+                id,
+                SyncNote::Interrupted("its agent has restarted".to_owned()),
+            ),
+            _ if silence >= Some(SILENCE_MAX) => {
+                self.end_session(host, id, SyncNote::Behind("it is silent".to_owned()))
+            }
             (SyncStage::Connecting, Some(server)) if silence.is_some() => {
                 if std::mem::replace(&mut server.waits, true) {
                     self.report_sync(host, SyncEvent::Waiting(DATABASE.to_owned(), id));
@@ -254,7 +259,9 @@ impl World {
                     self.connect(host, self.index[&standby], id);
                 }
             }
-            _ if silence.is_none() => self.end_session(host, id, "it is not connected"),
+            _ if silence.is_none() => {
+                self.end_session(host, id, SyncNote::Behind("it is not connected".to_owned()))
+            }
             (SyncStage::Connecting | SyncStage::Waiting, _) => {}
         }
     }
@@ -307,7 +314,11 @@ impl World {
         replica: &ReplicaId,
     ) -> Result<(), Failure> {
         if let Some(session) = self.session(host).filter(|_| replica.service.as_str() == "db") {
-            self.end_session(host, session.id, "the server has restarted");
+            self.end_session(
+                host,
+                session.id,
+                SyncNote::Interrupted("the server has restarted".to_owned()),
+            );
         }
         match self.hosts[host].core.as_ref().is_none_or(|core| core.may_start_server(replica)) {
             true => Ok(()),

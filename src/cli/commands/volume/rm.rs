@@ -72,7 +72,8 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
     let client = context.client();
     let preview = RemoveVolumes { dry_run: true, ..request.clone() };
     let plan = client.remove_volumes(&preview).await?;
-    let Contents { current, moved_copies } = Contents::of(&plan, &client.volumes().await?);
+    let Contents { current, moved_copies, last_copies } =
+        Contents::of(&plan, &client.volumes().await?);
     let only_copies = (!moved_copies.is_empty())
         .then(|| format!("name only its local copies: {}", show::quoted_list(&moved_copies)));
     if let Some(kept) = plan.volumes.iter().find(|volume| volume.kept.is_some()) {
@@ -100,6 +101,12 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
             "this deletes the current data of an app, not only copies: {}{}",
             show::quoted_list(&current),
             advice.unwrap_or_default()
+        ));
+    }
+    if !last_copies.is_empty() {
+        context.printer.warn(&format!(
+            "this deletes data that a failover may need, because its new host is not responding: {}",
+            show::quoted_list(&last_copies)
         ));
     }
     if options.dry_run {
@@ -131,6 +138,8 @@ struct Contents {
     current: Vec<String>,
     /// Copies that moves have left, if the plan also has the current data of the same name.
     moved_copies: Vec<String>,
+    /// Copies that moves have left, if the host with the current data is silent.
+    last_copies: Vec<String>,
 }
 
 impl Contents {
@@ -151,6 +160,9 @@ impl Contents {
             match &view.used_on {
                 Some(used_on) if is_planned(used_on, name) => {
                     contents.moved_copies.push(format!("{host}:{name}"));
+                }
+                Some(used_on) if all.hosts.iter().all(|one| one.host != *used_on) => {
+                    contents.last_copies.push(format!("{host}:{name}"));
                 }
                 None if view.about.is_none() && !is_copy(name) && (is_of_app || is_target) => {
                     contents.current.push(format!("{host}:{name}"));
@@ -208,6 +220,12 @@ mod tests {
         assert_eq!(contents(&["h1:db", "h1:db.old-1", "h2:web.standby"]), Default::default());
         assert_eq!(contents(&["h2:db"]), ("h2:db".to_owned(), String::new()));
         assert_eq!(contents(&["h1:db", "h2:db"]), ("h2:db".to_owned(), "h1:db".to_owned()));
+
+        let volumes = vec![from_value(json!({"host": "h1", "volume": "db"})).unwrap()];
+        let plan = VolumesRemoved { volumes, silent: Vec::new() };
+        assert_eq!(Contents::of(&plan, &all), Contents::default());
+        let without_new_host = ClusterVolumes { hosts: all.hosts[..1].to_vec(), ..all };
+        assert_eq!(Contents::of(&plan, &without_new_host).last_copies, ["h1:db"]);
     }
 
     #[test]

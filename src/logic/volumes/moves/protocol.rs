@@ -9,7 +9,7 @@ use muster_data::{
 
 use super::records;
 use crate::view::ClusterView;
-use muster_model::{HostId, HostMoves, HostStandbys, Liveness, SetMove, is_within};
+use muster_model::{HostId, HostMoves, HostStandbys, Liveness, SetMove, WallSeconds, is_within};
 
 /// Work on the files or containers of a move. It can be interrupted and repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +78,12 @@ impl<'v> Draft<'v> {
     }
 
     /// Applies the result of a task, unless it is no longer pending.
-    pub(crate) fn complete(&mut self, (id, step): (RequestId, Step), result: Result<(), String>) {
+    pub(crate) fn complete(
+        &mut self,
+        (id, step): (RequestId, Step),
+        result: Result<(), String>,
+        now: WallSeconds,
+    ) {
         self.observe();
         let Some(Task { set, .. }) = self.tasks().into_iter().find(|task| task.key() == (id, step))
         else {
@@ -88,6 +93,11 @@ impl<'v> Draft<'v> {
             // Only a discard has no effect. A failed discard stays pending.
             return result.map_or((), |()| self.remove(&set));
         };
+        if let Some(own) = self.report.moves.sets.iter_mut().find(|own| own.id == id)
+            && step == Step::FinalSync
+        {
+            own.synced_at = Some(now);
+        }
         let input = match (result, step) {
             (Ok(()), Step::Precopy | Step::FinalSync) => Input::Fetched(effect, 0),
             (Ok(()), _) => Input::Done(effect),

@@ -11,6 +11,7 @@ use crate::view::ClusterView;
 use crate::volumes::handover::is_in_transit;
 use crate::volumes::planned_revision;
 use crate::volumes::snapshots::sources::mounts;
+use crate::volumes::standby::fallback;
 use muster_model::{AppName, HostId, Intent, MovedData, RevisionId, Rng, SetMove};
 
 impl Draft<'_> {
@@ -73,9 +74,10 @@ impl Draft<'_> {
         }
     }
 
-    /// Records the handover of all items.
+    /// Records the handover of all items, and that their old files can stand in for a standby copy.
     pub(super) fn record_commit(&mut self, set: &SetMove) {
         self.report.handed_over.extend(set.names().map(|name| (name.clone(), set.to.clone())));
+        self.report.fallbacks.extend(fallback::left_by(self.view, set));
     }
 
     fn outgoing(&self) -> Vec<SetMove> {
@@ -140,6 +142,7 @@ fn describe(
         to,
         revisions: BTreeMap::new(),
         takeover: takeover.unwrap_or_default(),
+        synced_at: None,
         failure: None,
     };
     set.revisions = revisions(view, &set);

@@ -94,7 +94,8 @@ impl<'a> Merger<'a> {
     }
 
     fn copies(&self) -> impl Iterator<Item = &StandbyCopy> {
-        self.view.state.standbys().flat_map(|(_, report)| report.copies.values())
+        let all = self.view.state.standbys().flat_map(|(_, report)| report.copies_and_fallbacks());
+        all.map(|(_, copy)| copy)
     }
 
     fn has_failed(&self, host: &HostId) -> bool {

@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::sync_gaps::catching_up;
 use super::{Group, local_groups, successor};
 use crate::view::ClusterView;
 use crate::volumes::missing::{is_deliberate, lacks};
 use crate::volumes::snapshots::is_on_trial;
 use muster_model::{HostId, Revision, StandbyCopy, WallSeconds};
 
-/// Like [`successor`], but only returns a copy that is not overdue, and that would undo no deliberate change.
+/// Like [`successor`], but only returns a copy that is not overdue, and that would undo neither a deliberate change nor
+/// the commits of a database that is catching up.
 pub fn automatic_successor<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
@@ -21,6 +23,7 @@ pub fn automatic_successor<'a>(
     let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
     let newest = successor(view, (revision, group), (from, number), None);
     let newest = newest.filter(|_| !is_deliberate(view, from, group));
+    let newest = newest.filter(|(_, copy)| catching_up(view, (revision, group), copy).is_none());
     newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
 }
 
@@ -31,8 +34,9 @@ pub fn overdue_report(
     now: WallSeconds,
     uptime: Duration,
 ) -> (BTreeMap<String, WallSeconds>, Option<Duration>) {
-    let copies = view.state.standbys().flat_map(|(_, report)| report.copies.values());
-    let copies: Vec<&StandbyCopy> = copies.filter(|copy| copy.from == *view.me).collect();
+    let copies = view.state.standbys().flat_map(|(_, report)| report.copies_and_fallbacks());
+    let copies: Vec<&StandbyCopy> =
+        copies.map(|(_, copy)| copy).filter(|copy| copy.from == *view.me).collect();
     let (mut report, mut waits) = (BTreeMap::new(), Vec::new());
     for (_, group) in local_groups(view) {
         let known = view.state.standbys_of(view.me).and_then(|own| own.overdue.get(group.name()));

@@ -101,7 +101,7 @@ pub fn states(
         Some(match report.notes.get(&name)?.clone() {
             SyncNote::NotPostgres => SyncState::NotPostgres,
             SyncNote::Declined(reason) => SyncState::Declined(reason),
-            SyncNote::Behind(reason) => SyncState::Behind(reason),
+            SyncNote::Behind(reason) | SyncNote::Interrupted(reason) => SyncState::Behind(reason),
         })
     };
     let all = services(revision, group).map(|(service, _)| service);
@@ -179,13 +179,18 @@ pub(crate) fn obstacle(
     candidate: Option<&Candidate>,
 ) -> Option<SyncNote> {
     let behind = |reason: String| Some(SyncNote::Behind(reason));
-    let Some(candidate) = candidate else { return behind("`sync` is off".to_owned()) };
+    let interrupted = |reason: String| Some(SyncNote::Interrupted(reason));
+    let Some(candidate) = candidate else { return interrupted("`sync` is off".to_owned()) };
     if candidate.run.as_ref().is_none_or(|(id, _)| *id != session.database.container) {
-        return behind("the server has stopped".to_owned());
+        return interrupted("the server has stopped".to_owned());
     }
     let standby = view.host_name(&session.standby);
     if let Some(reason) = failure(view, &session.standby, (view.me, session.id)) {
-        return behind(format!("`{standby}` cannot receive its log: {reason}"));
+        let reason = format!("`{standby}` cannot receive its log: {reason}");
+        let key = (view.me.clone(), session.id);
+        let is_planned =
+            report(view, &session.standby).is_some_and(|it| it.restarts.contains(&key));
+        return if is_planned { interrupted(reason) } else { behind(reason) };
     }
     let own = report(view, view.me).map_or(0, |own| own.ledger.sequence);
     let mut echoes =
@@ -195,7 +200,10 @@ pub(crate) fn obstacle(
     }
     match &candidate.standbys {
         Ok(hosts) if hosts.contains(&session.standby) => None,
-        Ok(_) => behind(format!("`{standby}` no longer keeps a copy")),
+        _ if view.liveness(&session.standby) == Liveness::Dead => {
+            behind(format!("`{standby}` is down"))
+        }
+        Ok(_) => interrupted(format!("`{standby}` no longer keeps a copy")),
         Err(note) => Some(note.clone()),
     }
 }
@@ -247,7 +255,7 @@ pub fn failure<'a>(
 }
 
 /// Returns the long-running services that write to a group with `sync`.
-fn services<'a>(
+pub(super) fn services<'a>(
     revision: &'a Revision,
     group: &'a Group,
 ) -> impl Iterator<Item = (&'a ServiceName, &'a Deployment)> {
@@ -292,7 +300,7 @@ fn standbys(
     let chosen: BTreeSet<&HostId> = ours.map(|session| &session.standby).collect();
     hosts.sort_by_key(|host| (!chosen.contains(host), view.liveness(host) != Liveness::Alive));
     if hosts.is_empty() {
-        return Err(SyncNote::Behind("no running host has a standby copy".to_owned()));
+        return Err(SyncNote::Interrupted("no running host has a standby copy".to_owned()));
     }
     Ok(hosts.into_iter().cloned().collect())
 }

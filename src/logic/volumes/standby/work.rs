@@ -11,7 +11,7 @@ use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
-use crate::volumes::missing::lacks;
+use crate::volumes::missing::{forget_command, lacks};
 use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{last_run, moves, planned_revision};
 use muster_model::{
@@ -256,7 +256,7 @@ pub fn continues<'n>(
             continue;
         }
         let number = takeover.number;
-        let copies = own.into_iter().flat_map(|own| &own.copies);
+        let copies = own.into_iter().flat_map(|own| own.copies_and_fallbacks());
         // An older copy of other volumes may also contain this volume.
         let copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
         let (copy, info) = copies
@@ -270,7 +270,7 @@ pub fn continues<'n>(
                     copy.at,
                 )
             })
-            .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
+            .ok_or_else(|| lost_copy(name))?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
             .flat_map(|planned| planned.data_specs());
@@ -284,6 +284,16 @@ pub fn continues<'n>(
         found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }
     Ok(found)
+}
+
+/// Returns the failure of a takeover whose copy has disappeared since the plan.
+pub fn lost_copy(volume: &str) -> Failure {
+    let command = forget_command(volume);
+    format!(
+        "this host has lost its copy of volume `{volume}`; bring its disk back, or continue without \
+         it: `{command}`"
+    )
+    .into()
 }
 
 /// Returns true if the host with the original of a copy is lost, and no other copy has taken over all of it.

@@ -156,6 +156,40 @@ fn faults_lose_no_row_with_a_witness() {
     check(Setup::TWO_HOSTS, &WITH_WITNESS);
 }
 
+/// Each planned change ends the session in another way, and its two ends race with the server's shutdown.
+#[test]
+fn power_cut_right_after_a_planned_change_loses_no_row() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    for change in ["restart", "restart", "restart", "the writer's agent", "the standby's agent"] {
+        let Session { writer, standby, .. } = db.await_in_sync();
+        match change {
+            "restart" => drop(db.run("MUSTER restart")),
+            "the writer's agent" => db.restart_agent(&writer, "TERM"),
+            _ => db.restart_agent(&standby, "TERM"),
+        }
+        db.await_commits();
+        let since = now_ms();
+        db.cut_power(&writer);
+        let mut outcome = "";
+        wait_for("the database waits or fails over", LONG_TIMEOUT, || {
+            let list = db.shell(&standby, &db.folder, "MUSTER ps --json").stdout;
+            if list.contains("may lack the last commits") {
+                outcome = "waits";
+            } else if db.commits().iter().any(|commit| commit.began > since + 10_000) {
+                outcome = "fails over";
+            }
+            !outcome.is_empty()
+        });
+        let log = db.output_of(&writer, "agent");
+        let end = log.lines().rfind(|line| line.contains("ending synchronous replication"));
+        assert!(end.is_some_and(|line| line.contains("Interrupted")), "{change}: {end:?}");
+        println!("postgres_fault Writer after {change}: {outcome}");
+        db.power_on(&writer);
+        db.await_commits();
+        db.assert_nothing_lost();
+    }
+}
+
 /// Shows that the other tests can fail.
 #[test]
 fn power_cut_loses_rows_without_sync() {

@@ -1,7 +1,7 @@
 //! The promise of `x-standby: {sync: true}`. These tests guard each landing; the other modules are in
 //! `make test-postgres`.
 
-use super::database::{Database, IN_SYNC, Setup, now_ms};
+use super::database::{Database, IN_SYNC, Session, Setup, now_ms};
 use crate::support::{LONG_TIMEOUT, wait_for};
 
 #[test]
@@ -36,4 +36,24 @@ fn commits_go_on_when_the_setup_is_declined_or_the_standby_fails() {
     wait_for("the end is logged, which other tests rely on", LONG_TIMEOUT, || {
         db.has_ended(&session)
     });
+}
+
+#[test]
+fn power_cut_right_after_a_move_loses_no_commit() {
+    let db = Database::start(Setup::TWO_HOSTS);
+    let Session { writer: old, standby: new, .. } = db.await_in_sync();
+    // Another volume with the name of the copy keeps the new host from getting in sync.
+    db.docker(&old, &["volume", "create", "shop_data.standby"]);
+    db.run(&format!("MUSTER volume mv shop_data {new}"));
+    db.await_commits();
+    db.cut_power(&new);
+    wait_for("the database waits, and `ps` says why", LONG_TIMEOUT, || {
+        let list = db.shell(&old, &db.folder, "MUSTER ps --json").stdout;
+        list.contains("may lack the last commits of `shop/db`")
+    });
+
+    db.docker(&old, &["volume", "rm", "shop_data.standby"]);
+    db.power_on(&new);
+    assert_eq!(db.await_in_sync().writer, new);
+    db.assert_nothing_lost();
 }

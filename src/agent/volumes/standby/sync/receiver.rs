@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::time::Duration;
 
 use tokio::net::UnixListener;
@@ -107,13 +106,13 @@ async fn receive(
         }
     };
     let problem = async {
-        let mut watch = pin!(watch(cluster, copy, &folder));
-        let reason = tokio::select! {
-            Err(reason) = &mut watch => reason,
-            () = cluster.sync.stopping.cancelled() => "its agent has restarted".to_owned(),
-        };
         // Commits go on until the other host has released them.
-        give_up(cluster, order, reason).await;
+        tokio::select! {
+            Err(reason) = watch(cluster, copy, &folder) => give_up(cluster, order, reason).await,
+            () = cluster.sync.stopping.cancelled() => {
+                _ = report(&cluster.core, SyncEvent::Leaving(order.from.clone(), id)).await;
+            }
+        }
     };
     let exit = async {
         // A lost connection says nothing against the log: its host may just have failed.

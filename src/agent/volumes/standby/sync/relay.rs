@@ -21,27 +21,44 @@ const LOG_BUFFER: usize = 128 << 10;
 /// Size of the buffer for confirmations.
 const REPLY_BUFFER: usize = 4096;
 
-/// Connects a server. Returns true if the server ends the connection, and false if the receiver does or falls silent.
-pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link) -> bool {
+/// How the relay of a server has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// The server or the receiver has closed the connection. When a server shuts down, either can be first.
+    Closed,
+    /// The standby host no longer responds.
+    Lost,
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        // The transport's error for a lost connection, as opposed to a stream that the peer has closed.
+        if error.kind() == io::ErrorKind::NotConnected { Self::Lost } else { Self::Closed }
+    }
+}
+
+/// Connects a server, until either side ends the connection or the receiver falls silent.
+pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link) -> End {
     let (mut send, mut receive) = link;
     let relay = run(cluster, async move {
         let (from_server, mut to_server) = tokio::net::UnixStream::from_std(socket)?.into_split();
         let mut from_server = BufReader::with_capacity(LOG_BUFFER, from_server);
         let replies = async {
             let mut buffer = [0; REPLY_BUFFER];
-            while let Ok(Ok(n @ 1..)) = timeout(SILENCE_MAX, receive.read(&mut buffer)).await {
-                if to_server.write_all(&buffer[..n]).await.is_err() {
-                    return true;
+            while let Ok(read) = timeout(SILENCE_MAX, receive.read(&mut buffer)).await {
+                match read? {
+                    0 => return Ok(End::Closed),
+                    n_bytes => to_server.write_all(&buffer[..n_bytes]).await?,
                 }
             }
-            false
+            Ok(End::Lost)
         };
-        Ok(tokio::select! {
-            copied = copy_buf(&mut from_server, &mut send) => copied.is_ok(),
-            by_server = replies => by_server,
-        })
+        tokio::select! {
+            copied = copy_buf(&mut from_server, &mut send) => copied.map(|_| End::Closed),
+            end = replies => end,
+        }
     });
-    relay.await.unwrap_or(true)
+    relay.await.unwrap_or_else(End::from)
 }
 
 /// Connects a receiver, until either side ends the connection.

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::relay;
+use super::relay::{self, End};
 use super::server::{Container, ScriptError};
 use super::shared::{POLL_INTERVAL, STAGE_INTERVAL, lock, report, until};
 use crate::cluster::Cluster;
@@ -33,7 +33,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Runs until a service no longer has `sync`.
 pub(super) async fn run(cluster: &Cluster, name: &str) {
     if let Some(left) = session(cluster, name).await {
-        finish(cluster, name, &left, SyncNote::Behind("its agent has restarted".to_owned())).await;
+        finish(cluster, name, &left, SyncNote::Interrupted("its agent has restarted".to_owned()))
+            .await;
     }
     let (mut tried, mut due, mut backoff) =
         (None::<Candidate>, Some(Instant::now()), POLL_INTERVAL);
@@ -92,7 +93,9 @@ async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: b
         Ok((standby, database, server)) => {
             (SyncEvent::Begin(name.to_owned(), standby, database), Some(server))
         }
-        Err(note) => (SyncEvent::Noted(name.to_owned(), note), None),
+        Err(note) => {
+            (SyncEvent::Noted(name.to_owned(), container.unless_stopped(note).await), None)
+        }
     };
     if let Err(reason) = report(&cluster.core, event).await {
         tracing::warn!(database = name, reason, "cannot store a session");
@@ -143,11 +146,11 @@ async fn replicate(container: &Container<'_>, name: &str, session: &SyncSession,
         };
         let socket = match container.connect(server).await {
             Ok(socket) => socket,
-            Err(note) => return note,
+            Err(note) => return container.unless_stopped(note).await,
         };
         _ = connected.send(());
-        if relay::for_server(cluster, socket, link).await {
-            return SyncNote::Behind("the server has closed the connection".to_owned());
+        if relay::for_server(cluster, socket, link).await == End::Closed {
+            return SyncNote::Interrupted("its connection to the standby was closed".to_owned());
         }
         // Nobody listens unless services are paused.
         _ = cluster.sync.silent.send(session.standby.clone());
@@ -161,16 +164,16 @@ async fn replicate(container: &Container<'_>, name: &str, session: &SyncSession,
             std::future::pending::<()>().await;
         }
         let Err(note) = hold(container, (name, id), server, &writing).await;
-        note
+        container.unless_stopped(note).await
     });
     let key = name.to_owned();
     let has_ended = move |core: &Core| !stage(core, &key, id).is_some_and(SyncStage::is_open);
     let note = tokio::select! {
         note = &mut relay => note,
         note = &mut hold => note,
-        () = cluster.sync.stopping.cancelled() => SyncNote::Behind("its agent has restarted".to_owned()),
+        () = cluster.sync.stopping.cancelled() => SyncNote::Interrupted("its agent has restarted".to_owned()),
         // The core has its own reason.
-        () = until(&cluster.core, END_INTERVAL, has_ended) => SyncNote::Behind(String::new()),
+        () = until(&cluster.core, END_INTERVAL, has_ended) => SyncNote::Interrupted(String::new()),
     };
     lock(&cluster.sync.awaited).remove(&(session.standby.clone(), id));
     let end = async {

@@ -39,9 +39,9 @@ impl From<ScriptError> for SyncNote {
     fn from(error: ScriptError) -> Self {
         match error {
             ScriptError::NoServer | ScriptError::NotReady => {
-                Self::Behind("the server is not ready".to_owned())
+                Self::Interrupted("the server is not ready".to_owned())
             }
-            ScriptError::NotRun(reason) => Self::Behind(reason),
+            ScriptError::NotRun(reason) => Self::Interrupted(reason),
             ScriptError::Failed(reason) => {
                 Self::Declined(format!("a check in its container {reason}"))
             }
@@ -65,6 +65,17 @@ impl Container<'_> {
 
     pub(super) async fn describe(&self) -> Result<Server, ScriptError> {
         Ok(Server::parse(&self.run(server::describe()).await?))
+    }
+
+    /// Replaces the note about a failed check if the server has stopped meanwhile, which would fail any check.
+    pub(super) async fn unless_stopped(&self, note: SyncNote) -> SyncNote {
+        if matches!(note, SyncNote::NotPostgres | SyncNote::Interrupted(_)) {
+            return note;
+        }
+        match self.describe().await {
+            Ok(_) | Err(ScriptError::Failed(_)) => note,
+            Err(error) => error.into(),
+        }
     }
 
     /// Returns the output of a script.

@@ -90,7 +90,7 @@ pub(crate) async fn check_start(core: &CoreHandle, replica: &ReplicaId) -> Resul
     let key = name.clone();
     let session = core.query(move |core| Some(core.sync()?.ledger.sessions.get(&key)?.id)).await;
     if let Some(id) = session.map_err(|error| error.message)? {
-        let note = SyncNote::Behind("the server has restarted".to_owned());
+        let note = SyncNote::Interrupted("the server has restarted".to_owned());
         report(core, SyncEvent::End(name, id, note)).await?;
     }
     let replica = replica.clone();

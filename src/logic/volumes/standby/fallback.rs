@@ -1,0 +1,78 @@
+//! The old files of data that has just moved. Standby copies from the old host no longer count, so these files are the
+//! only copy until one has been made from the new host. If the new host fails first, the old host takes over with them.
+
+use std::collections::BTreeMap;
+
+use super::{Group, groups};
+use crate::view::ClusterView;
+use crate::volumes::aside;
+use crate::volumes::handover::awaits_takeover;
+use crate::volumes::moves::records;
+use muster_model::{HostId, HostStandbys, Liveness, SetMove, StandbyCopy, is_path_name};
+
+/// Returns the groups that a move takes along.
+pub(crate) fn moving_groups(view: &ClusterView<'_>, set: &SetMove) -> Vec<Group> {
+    let revisions = set.revisions.iter().filter_map(|(app, id)| view.state.revision(app, id));
+    let all = revisions.flat_map(groups);
+    all.filter(|group| group.volumes.keys().all(|name| set.has(name))).collect()
+}
+
+/// Returns the fallbacks that this host has once it commits a move.
+pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String, StandbyCopy> {
+    let target = records::of(view, &set.to).and_then(|target| target.set(set.id));
+    let Some(at) = target.and_then(|entry| entry.synced_at) else { return BTreeMap::new() };
+    let describe = |group: Group| {
+        let (name, volumes) = (group.copy_name(), group.volumes.keys().cloned().collect());
+        let copies = view.state.standbys().filter_map(|(_, report)| report.copies.get(&name));
+        let size = copies.max_by_key(|copy| copy.at).map_or(0, |copy| copy.size);
+        let number = group.last_takeover(view);
+        (name, StandbyCopy { size, ..StandbyCopy::new(volumes, set.to.clone(), at, number) })
+    };
+    moving_groups(view, set).into_iter().map(describe).collect()
+}
+
+/// Returns the fallback of this host that has a volume or folder.
+pub fn with_volume<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a StandbyCopy> {
+    let own = view.state.standbys_of(view.me)?;
+    own.fallbacks.values().find(|fallback| fallback.volumes.contains(volume))
+}
+
+/// Returns the host to which a live host has moved a group, if that host has died before plans could follow the move.
+pub(super) fn lost_target<'a>(
+    view: &ClusterView<'a>,
+    group: &Group,
+    source: &HostId,
+) -> Option<&'a HostId> {
+    let fallback = view.state.standbys_of(source)?.fallbacks.get(&group.copy_name())?;
+    let is_dead = |host: &HostId| view.liveness(host) == Liveness::Dead;
+    let is_current = fallback.number == group.last_takeover(view);
+    (is_current && is_dead(&fallback.from) && !is_dead(source)).then_some(&fallback.from)
+}
+
+/// Returns the fallbacks of this host that are still there, and still needed.
+pub(crate) fn valid(view: &ClusterView<'_>, own: &HostStandbys) -> BTreeMap<String, StandbyCopy> {
+    let mut valid = own.fallbacks.clone();
+    valid.retain(|name, fallback| {
+        let StandbyCopy { volumes, from, number, .. } = &*fallback;
+        let is_intact = volumes.iter().all(|volume| {
+            own.handed_over.get(volume) == Some(from)
+                && records::last_takeover(view, volume) <= *number
+                && has_files(view, volume, fallback)
+        });
+        let mut copies = view.state.standbys().filter_map(|(_, report)| report.copies.get(name));
+        // While the new host is silent, a plan may be about to choose the fallback.
+        let is_replaced = view.liveness(from) == Liveness::Alive
+            && copies.any(|copy| (&copy.from, copy.number) == (from, *number));
+        is_intact && !is_replaced
+            || volumes.iter().any(|volume| awaits_takeover(view, volume, view.me).is_some())
+    });
+    valid
+}
+
+/// Returns true if this host has the old files of a volume or folder. A folder is set aside soon after its move.
+fn has_files(view: &ClusterView<'_>, volume: &str, fallback: &StandbyCopy) -> bool {
+    let listed = view.hosts.get(view.me).into_iter().flat_map(|own| &own.facts.volumes);
+    let mut set_aside = listed.filter_map(|name| aside::split(name));
+    view.has_volume(view.me, volume)
+        || is_path_name(volume) && set_aside.any(|(path, at)| path == volume && at >= fallback.at)
+}

@@ -1,0 +1,81 @@
+//! Keeps a copy from taking over by itself between two sessions of a database.
+//!
+//! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
+//! until the next session has a copy. If its host fails in that gap, the services wait for the host or for a command.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Group;
+use super::sync::{Candidate, report, services};
+use crate::view::ClusterView;
+use crate::volumes::missing::lacks;
+use muster_model::{
+    HostId, HostSync, Revision, StandbyCopy, SyncNote, SyncStage, WallSeconds, database_name,
+};
+
+/// Returns a database whose commits a copy may lack, although its standby has not failed.
+pub fn catching_up(
+    view: &ClusterView<'_>,
+    (revision, group): (&Revision, &Group),
+    copy: &StandbyCopy,
+) -> Option<String> {
+    let source = report(view, &copy.from);
+    let mut names = services(revision, group).map(|(name, _)| database_name(&group.app, name));
+    names.find(|name| {
+        let session = source.and_then(|it| it.ledger.sessions.get(name));
+        let log = copy.logs.get(name);
+        if let Some(session) = session.filter(|it| it.stage == SyncStage::Waiting) {
+            return log.is_none_or(|log| log.session != session.id);
+        }
+        // A failing disk stops the server, and its log has the last commits.
+        if was_stopped(view, (&copy.from, name), copy.at)
+            || log.is_some() && lacks(view, &copy.from, group)
+        {
+            return false;
+        }
+        match source.and_then(|it| it.notes.get(name)) {
+            Some(note) => matches!(note, SyncNote::Interrupted(_)),
+            None => is_database(view, name),
+        }
+    })
+}
+
+/// Returns true if the server of a database has not run on its host since a time, by that host's clock.
+pub fn was_stopped(view: &ClusterView<'_>, (host, name): (&HostId, &str), at: WallSeconds) -> bool {
+    report(view, host).and_then(|it| it.stopped.get(name)).is_some_and(|since| *since < at)
+}
+
+/// Returns true if any host has a session for a service, or is between two.
+pub(crate) fn is_database(view: &ClusterView<'_>, name: &str) -> bool {
+    view.state.standbys().any(|(_, report)| {
+        report.sync.ledger.sessions.contains_key(name)
+            || matches!(report.sync.notes.get(name), Some(SyncNote::Interrupted(_)))
+    })
+}
+
+/// Notes which databases have come from another host and which are stopped, and drops what is no longer of use.
+/// `starting` names the services whose container may be about to run.
+pub(crate) fn review(
+    view: &ClusterView<'_>,
+    own: &mut HostSync,
+    (wanted, starting): (&BTreeMap<String, Candidate>, &BTreeSet<String>),
+    now: WallSeconds,
+) {
+    // The new host of a database may fail before it has reported anything.
+    let has_moved = view.state.standbys_of(view.me).is_some_and(|it| !it.fallbacks.is_empty());
+    own.notes.retain(|name, note| {
+        wanted.contains_key(name) || has_moved && matches!(note, SyncNote::Interrupted(_))
+    });
+    let mut stopped = BTreeMap::new();
+    for (name, candidate) in wanted {
+        if !own.ledger.sessions.contains_key(name) && is_database(view, name) {
+            let arrived = || SyncNote::Interrupted("it has just come to this host".to_owned());
+            own.notes.entry(name.clone()).or_insert_with(arrived);
+        }
+        let is_stopped = candidate.run.is_none() && !starting.contains(name);
+        if is_stopped && matches!(own.notes.get(name), Some(SyncNote::Interrupted(_))) {
+            stopped.insert(name.clone(), own.stopped.get(name).copied().unwrap_or(now));
+        }
+    }
+    own.stopped = stopped;
+}

@@ -1,0 +1,33 @@
+//! A host misses `down -v`, and its clock says that the removal has only just happened.
+
+use std::time::Duration;
+
+use muster_model::Intent;
+
+use super::{App, Hosts, Model, Setup, Shared, VOLUME};
+use crate::simulator::world::World;
+
+/// Seconds by which the clock of the host is behind.
+const CLOCK_ERROR: i64 = 1_000_000;
+
+/// Whatever has kept the host away, it sets the volume aside instead of deleting it.
+pub(crate) fn keeps_the_volume_as_a_local_copy() {
+    for fault in [World::power_off, World::isolate, World::kill_agent] {
+        let setup = Setup { hosts: Hosts::Three, shared: Shared::Volume };
+        let mut model = Model::launch(setup, 1, true);
+        let owner = model.owner().expect("the app runs");
+        model.world.hosts[owner].clock_skew = -CLOCK_ERROR;
+        fault(&mut model.world, owner);
+        model.advance(Duration::from_secs(30));
+        let last = *model.ledger(VOLUME).confirmed.last().expect("the app has written");
+        let other = model.world.others(owner)[0];
+        model.down(other, App::Shop, Intent::RemoveWithVolumes).expect("nothing is in the way");
+        model.ledger(VOLUME).is_deleting = true;
+        model.advance(Duration::from_secs(120));
+        model.clear_faults(true);
+        model.advance(Duration::from_secs(60));
+        assert!(!model.world.has_volume(owner, VOLUME), "the host has ignored the removal");
+        let mut aside = model.world.contents.aside.iter();
+        assert!(aside.any(|(host, writes)| *host == owner && writes.contains(&last)));
+    }
+}
