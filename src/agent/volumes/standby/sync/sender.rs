@@ -150,7 +150,7 @@ async fn replicate(container: &Container<'_>, name: &str, session: &SyncSession,
         };
         _ = connected.send(());
         if relay::for_server(cluster, socket, link).await == End::Closed {
-            return SyncNote::Interrupted("its connection to the standby was closed".to_owned());
+            return SyncNote::Interrupted("the server has stopped sending its log".to_owned());
         }
         // Nobody listens unless services are paused.
         _ = cluster.sync.silent.send(session.standby.clone());
@@ -257,11 +257,15 @@ fn review(server: Server, id: u64) -> Result<(), SyncNote> {
 /// Ends a session, and releases the commits once other hosts have recorded the end.
 async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: SyncNote) {
     let (core, id, key) = (&cluster.core, session.id, name.to_owned());
-    tracing::info!(database = name, session = id, ?note, "ending synchronous replication");
     while report(core, SyncEvent::End(key.clone(), id, note.clone())).await.is_err() {
         sleep(END_INTERVAL).await;
     }
     cluster.sync.ending.notify_one();
+    // The core may have ended the session first, for a reason of its own.
+    let database = key.clone();
+    let stored = core.query(move |core| core.sync()?.notes.get(&database).cloned()).await;
+    let note = stored.ok().flatten().unwrap_or(note);
+    tracing::info!(database = name, session = id, ?note, "ending synchronous replication");
     let ending = key.clone();
     let has_ended =
         move |core: &Core| stage(core, &ending, id).is_none_or(|it| it == SyncStage::Ended);
