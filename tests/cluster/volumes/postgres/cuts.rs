@@ -168,6 +168,9 @@ fn power_cut_right_after_a_planned_change_loses_no_row() {
             _ => db.restart_agent(&standby, "TERM"),
         }
         db.await_commits();
+        let log = db.output_of(&writer, "agent");
+        let end = log.lines().rfind(|line| line.contains("ending synchronous replication"));
+        assert!(end.is_some_and(|line| line.contains("Interrupted")), "{change}: {end:?}");
         let since = now_ms();
         db.cut_power(&writer);
         let mut outcome = "";
@@ -180,9 +183,6 @@ fn power_cut_right_after_a_planned_change_loses_no_row() {
             }
             !outcome.is_empty()
         });
-        let log = db.output_of(&writer, "agent");
-        let end = log.lines().rfind(|line| line.contains("ending synchronous replication"));
-        assert!(end.is_some_and(|line| line.contains("Interrupted")), "{change}: {end:?}");
         println!("postgres_fault Writer after {change}: {outcome}");
         db.power_on(&writer);
         db.await_commits();
