@@ -12,7 +12,7 @@ from .project import Project, expect
 
 FOLDER = REPOSITORY / "compose-examples"
 # These only work with images and networks on the internet, so no case runs them.
-ONLINE = {FOLDER / name for name in ("cloudflared", "tailscale", "wg-easy")}
+ONLINE = {FOLDER / name for name in ("cloudflared", "rented-server", "tailscale", "wg-easy")}
 BASE_IMAGE, PIP_IMAGE = "python:3.11-slim", "python:3.11-pip"
 PROVIDING = threading.Lock()
 # Serves the wheels while it runs the commands of a build, because the lab has no internet.
