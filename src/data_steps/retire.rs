@@ -86,8 +86,8 @@ pub async fn former_folder(host: &impl Host, path: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Returns the time in the name of a folder that has moved. Whatever the clocks say, it marks the newest such copy, and
-/// one that belongs to the current fallback.
+/// Returns the timestamp for the name of a moved folder. Despite clock skew, it is later than those of earlier moves, and
+/// no earlier than the current fallback's.
 async fn time_of_move(host: &impl Host, path: &str) -> Result<WallSeconds, Failure> {
     let name = path.to_owned();
     let since = host.query(move |core| Some(with_volume(&core.view(), &name)?.at)).await?;

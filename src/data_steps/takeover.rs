@@ -123,7 +123,7 @@ async fn is_installed(
         && host.exists(volume).await?)
 }
 
-/// Returns the volumes whose takeover waits for a copy that this host no longer has in full, with the takeover's number.
+/// Returns the volumes whose takeover is blocked by a missing or incomplete copy, with the takeover numbers.
 /// The disk of the copy may only be late, so only a user can give it up.
 pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
     let read = |core: &Core| {

@@ -49,7 +49,7 @@ pub async fn set_folder_aside(
     reason: Reason,
     at: WallSeconds,
 ) -> Result<Option<PathBuf>, Failure> {
-    // The folder may have to take over again, and must then be told from one that a user has deleted.
+    // Keep even an empty folder, so that a failover can distinguish it from a deleted one.
     let is_fallback = reason == Reason::Moved && is_path_name(original);
     if !is_fallback && is_empty(&content).await? {
         return Ok(None);

@@ -215,7 +215,7 @@ impl Folders {
             fs::remove_file(path)?;
         }
         remove_index(folder)?;
-        // The list may be on another disk, and a folder that a power cut brings back would block its own path.
+        // Sync the deletion first. Otherwise, a power cut could restore the folder unlisted, blocking later copies.
         for removed in [folder, path.as_ref()].into_iter().filter(|_| is_listed) {
             if_exists(sync_parent(removed))?;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::view::ClusterView;
 use muster_model::{AppName, Intent, Liveness};
 
-/// The removals of the apps that have volumes on this host.
+/// Tracks `down -v` for apps with volumes on this host.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LateRemovals {
     /// Whether this host had caught up with the others at the last update.

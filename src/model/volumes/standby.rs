@@ -14,7 +14,7 @@ pub struct HostStandbys {
     /// The host's complete copies, by the first volume of each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, StandbyCopy>,
-    /// The old files of data that has just moved away, by the name of its copy. They count as a copy from the new host.
+    /// Files left behind by recent moves, by copy name. They count as a standby copy of the new host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fallbacks: BTreeMap<String, StandbyCopy>,
     /// Number of the last [`Takeover`] that this host applied to each volume, either by promoting its copy or by
@@ -78,7 +78,7 @@ pub struct HostStandbys {
 }
 
 impl HostStandbys {
-    /// Returns everything that could take over on this host, by name.
+    /// Returns this host's failover candidates, with their names.
     pub fn copies_and_fallbacks(&self) -> impl Iterator<Item = (&String, &StandbyCopy)> {
         self.copies.iter().chain(&self.fallbacks)
     }

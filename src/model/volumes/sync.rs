@@ -20,9 +20,9 @@ pub struct HostSync {
     pub notes: BTreeMap<String, SyncNote>,
     /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
-    /// Those of the `failures` that are only a planned stop of the host's agent.
+    /// The entries in `failures` that were caused by a planned agent restart.
     pub restarts: BTreeSet<(HostId, u64)>,
-    /// Since when each [interrupted](SyncNote::Interrupted) server has been stopped. A later copy has all its commits.
+    /// When each [interrupted](SyncNote::Interrupted) server stopped. A later copy has all its commits.
     pub stopped: BTreeMap<String, WallSeconds>,
     /// What became of the log of each database at its last takeover by this host.
     pub replays: BTreeMap<String, Replay>,
@@ -55,7 +55,7 @@ pub enum SyncNote {
     Declined(String),
     /// The standby or the connection to it has failed, for this reason. An ordinary copy may take over by itself.
     Behind(String),
-    /// The server is between two sessions, for this reason. A copy that lacks commits only takes over on request.
+    /// The server is between sessions, with the reason. Failover to a copy that lacks commits is manual.
     Interrupted(String),
 }
 

@@ -58,7 +58,7 @@ fn outcome(mishap: Mishap, n_writes: u32) -> Option<Outcome> {
     Some(outcome)
 }
 
-/// Cuts the power of the target at growing times after the commit, and returns what takes over.
+/// Powers off the target at increasing delays after the commit, and returns the outcomes.
 pub(crate) fn target_dies_after_the_commit(setup: Setup) -> BTreeSet<Outcome> {
     let outcome = |n_steps: u64| {
         let mut model = Model::launch(setup, n_steps, true);

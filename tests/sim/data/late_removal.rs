@@ -7,10 +7,10 @@ use muster_model::Intent;
 use super::{App, Hosts, Model, Setup, Shared, VOLUME};
 use crate::simulator::world::World;
 
-/// Seconds by which the clock of the host is behind.
+/// How far the host's clock is behind, in seconds.
 const CLOCK_ERROR: i64 = 1_000_000;
 
-/// Whatever has kept the host away, it sets the volume aside instead of deleting it.
+/// After any kind of outage, the host sets the volume aside instead of deleting it.
 pub(crate) fn keeps_the_volume_as_a_local_copy() {
     for fault in [World::power_off, World::isolate, World::kill_agent] {
         let setup = Setup { hosts: Hosts::Three, shared: Shared::Volume };

@@ -14,7 +14,7 @@ use muster_runtime::config::DEFAULT_PORT;
 const CLOCK_SKEW_MAX: u64 = 60;
 /// Free space that a host needs for the binary and its state, in kB.
 const FREE_KB_MIN: u64 = 500_000;
-/// Time limit for the downloads of Git. A host works without it, so a machine with no internet must not wait long.
+/// Download timeout for Git. Git is optional, so it must not hold up an offline machine.
 const GIT_DOWNLOAD_SECONDS: u32 = 60;
 
 /// Installs `$packages`. A new machine often runs apt by itself, and `apt-get update` does not wait for its lock.

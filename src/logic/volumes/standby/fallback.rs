@@ -1,5 +1,5 @@
-//! The old files of data that has just moved. Standby copies from the old host no longer count, so these files are the
-//! only copy until one has been made from the new host. If the new host fails first, the old host takes over with them.
+//! Failover to the files that a move leaves behind. A move invalidates the existing standby copies, so until the new
+//! host has been copied, these files are the only fallback.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::volumes::handover::awaits_takeover;
 use crate::volumes::moves::records;
 use muster_model::{HostId, HostStandbys, Liveness, SetMove, StandbyCopy, is_path_name};
 
-/// Returns the groups that a move takes along.
+/// Returns the groups included in a move.
 pub(crate) fn moving_groups(view: &ClusterView<'_>, set: &SetMove) -> Vec<Group> {
     let revisions = set.revisions.iter().filter_map(|(app, id)| view.state.revision(app, id));
     let all = revisions.flat_map(groups);
@@ -31,7 +31,7 @@ pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String,
     moving_groups(view, set).into_iter().map(describe).collect()
 }
 
-/// Returns the fallback of this host that has a volume or folder.
+/// Returns this host's fallback for a volume or folder.
 pub fn with_volume<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a StandbyCopy> {
     let own = view.state.standbys_of(view.me)?;
     own.fallbacks.values().find(|fallback| fallback.volumes.contains(volume))

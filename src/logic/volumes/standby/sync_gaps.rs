@@ -1,4 +1,4 @@
-//! Keeps a copy from taking over by itself between two sessions of a database.
+//! Blocks automatic failover while a database is between sessions.
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
 //! until the next session has a copy. If its host fails in that gap, the services wait for the host or for a command.
@@ -40,7 +40,7 @@ pub fn catching_up(
     })
 }
 
-/// Returns true if the server of a database has not run on its host since a time, by that host's clock.
+/// Returns true if a database has been stopped since before `at`, by its host's clock.
 pub fn was_stopped(view: &ClusterView<'_>, (host, name): (&HostId, &str), at: WallSeconds) -> bool {
     report(view, host).and_then(|it| it.stopped.get(name)).is_some_and(|since| *since < at)
 }

@@ -156,7 +156,7 @@ fn faults_lose_no_row_with_a_witness() {
     check(Setup::TWO_HOSTS, &WITH_WITNESS);
 }
 
-/// Each planned change ends the session in another way, and its two ends race with the server's shutdown.
+/// Each change ends the session differently. Restarts repeat, because either side may close the connection first.
 #[test]
 fn power_cut_right_after_a_planned_change_loses_no_row() {
     let db = Database::start(Setup::THREE_HOSTS);

@@ -21,7 +21,7 @@ const LOG_BUFFER: usize = 128 << 10;
 /// Size of the buffer for confirmations.
 const REPLY_BUFFER: usize = 4096;
 
-/// How the relay of a server has ended.
+/// Why a server's relay ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     /// The server or the receiver has closed the connection. When a server shuts down, either can be first.
@@ -37,7 +37,7 @@ impl From<io::Error> for End {
     }
 }
 
-/// Connects a server, until either side ends the connection or the receiver falls silent.
+/// Relays a server's log until either side disconnects or the receiver times out.
 pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link) -> End {
     let (mut send, mut receive) = link;
     let relay = run(cluster, async move {
