@@ -3,7 +3,7 @@
 use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
-use muster_logic::volumes::standby::sync_gaps::catching_up;
+use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{automatic_successor, groups, successor};
 use muster_model::{Assignment, Liveness, SealedRevision};
 
@@ -48,7 +48,7 @@ pub(super) fn annotate(
         Some(match automatic_successor(view, subject, source) {
             _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
-            None => match catching_up(view, subject, copy) {
+            None => match database_ahead_of(view, subject, copy) {
                 Some(name) => format!("{promote}, which may lack the last commits of `{name}`"),
                 None => format!("{promote}, which is overdue"),
             },

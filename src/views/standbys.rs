@@ -12,7 +12,7 @@ use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
 use muster_logic::volumes::standby::sync::in_sync;
-use muster_logic::volumes::standby::sync_gaps::catching_up;
+use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
@@ -102,7 +102,7 @@ pub(super) fn annotate_standbys(
                     true => format!("{age} old and has a log of later commits"),
                     false => format!("{age} old"),
                 };
-                let gap = catching_up(view, (revision, &group), copy)
+                let gap = database_ahead_of(view, (revision, &group), copy)
                     .map(|name| format!(" and may lack the last commits of `{name}`"))
                     .unwrap_or_default();
                 let copy = format!("the copy on `{}`, which is {state}", view.host_name(host));

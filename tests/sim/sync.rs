@@ -1,13 +1,14 @@
 //! Synchronous replication, with three or more hosts, or two and a witness. [`crate::data::postgres`] checks every second
 //! that a takeover which is reported as complete has all confirmed commits.
 
+pub(crate) mod gaps;
+
 use std::time::Duration;
 
 use muster_logic::core::{Event, Freeze, SyncEvent};
-use muster_logic::volumes::moves;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::standby::sync::{Recovery, SyncState, states};
-use muster_model::{ContainerState, MOVE_COMMAND, Revision, StandbyRules};
+use muster_model::{ContainerState, Revision, StandbyRules};
 
 use crate::data::postgres::Bug;
 use crate::simulator::apps::{service_mut, shop, shop_name};
@@ -162,43 +163,6 @@ pub(crate) fn both_fail_in_turn(run: &mut Run) {
     run.world.network.cut.clear();
     assert_eq!(await_takeover(run, standby), (None, true));
     heal(run);
-}
-
-/// The database's host loses power soon after a planned change has ended its session. Either the standby takes over with
-/// every commit, or the database waits for its host.
-pub(crate) fn writer_fails_between_sessions(run: &mut Run) {
-    let (mut writer, mut standby) = setup(run, RULES);
-    for change in 0..4 {
-        let [from, to] = [writer, standby].map(|host| run.world.hosts[host].id.clone());
-        let session = run.world.session(writer).expect("it is in sync").id;
-        match change {
-            0 => {
-                run.world.kill_agent(writer);
-                run.world.start_agent(writer);
-            }
-            1 => run.world.report_sync(standby, SyncEvent::Leaving(from, session)),
-            2 => _ = run.world.submit(writer, app(RULES, "2"), "up"),
-            _ => {
-                let state = run.world.hosts[writer].core().state();
-                let current = state.winner(&shop_name()).expect("it runs").clone();
-                let mut ordered = current.open().expect("it has this version");
-                moves::order(&mut ordered, &current, VOLUME, &from, &to);
-                let command = format!("{MOVE_COMMAND}{VOLUME} {}", run.world.hosts[standby].name);
-                run.world.submit(writer, ordered, &command);
-            }
-        }
-        let (old, new) = (writer, if change == 3 { standby } else { writer });
-        let has_changed = |world: &World| {
-            world.session(old).is_none_or(|it| it.id != session) && world.host_of("db") == Some(new)
-        };
-        run.expect_within(SYNC_TIMEOUT, &format!("change {change} has no effect"), has_changed);
-        run.wait_millis(0, 6_000);
-        run.world.power_off(new);
-        run.world.run_for(4 * END_PERIOD);
-        (writer, standby) = heal(run);
-        let lost = &run.world.postgres.confirmed - &run.world.contents.of(writer, VOLUME);
-        assert!(lost.is_empty(), "commits are lost after change {change}: {lost:?}");
-    }
 }
 
 /// A stopped database fails over once a copy has all of its commits, although that copy is not in sync.

@@ -197,7 +197,12 @@ fn sync_promises_nothing_when_standby_and_writer_fail_in_turn() {
 
 #[test]
 fn sync_loses_no_commit_when_the_writer_fails_between_two_sessions() {
-    run_seeds("sync_between_sessions", sync::writer_fails_between_sessions, &[2, 3, 5]);
+    run_seeds("sync_between_sessions", sync::gaps::writer_fails, &[2, 3, 5]);
+}
+
+#[test]
+fn sync_loses_no_commit_when_the_disk_fails_during_or_between_sessions() {
+    run_seeds("sync_disk_fails", sync::gaps::disk_fails, &[2, 3, 5]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ use crate::images::{ImageFetcher, ImageRequest};
 use crate::monitoring::logs::{Masks, mask_message, mask_output};
 use crate::volumes::local_host::LocalHost;
 use crate::volumes::shares::{check_restart, check_start};
+use crate::volumes::standby::sync::shared::record_alone;
 use crate::volumes::{Mover, missing};
 use muster_data_steps::takeover;
 use muster_docker::dynamic::Engine;
@@ -29,6 +30,7 @@ use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
 use muster_model::{
     ContainerSpec, Generation, Hook, HostId, Phase, PreStopHooks, PullPolicy, ReplicaId, Resize,
+    database_name,
 };
 use muster_monitoring::logs::archive::Archive;
 use muster_storage::Storage;
@@ -312,6 +314,7 @@ impl Executor {
         };
         // Fetching the image may have taken long.
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
+        record_alone(&progress.core, database_name(&run.replica.app, &run.replica.service)).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin(&Vec::from_iter(needs.keys().cloned())).await;
         // Report before checking, so that a concurrent `down` either cancels this start or waits for it.

@@ -208,6 +208,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns true if a part of some data in use is missing now, so that its services are about to be stopped.
+    pub(crate) async fn has_lost(&self, data: &str) -> bool {
+        let needs = self.core.query(|core: &Core| local_needs(&core.view())).await;
+        for (name, need) in needs.iter().flatten().filter(|(name, _)| is_within(name, data)) {
+            if matches!(self.storage.review(name, need, Occasion::Written).await, Ok(Some(_))) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Drops the entries of deleted data that no app needs.
     async fn unlist_deleted(&self, needs: &Needs) -> Result<(), ApiError> {
         let mut unused = self.storage.known();

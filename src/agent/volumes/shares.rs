@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use super::missing;
+use super::standby::sync::shared as sync;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_api::ApiError;
 use muster_docker::dynamic::Engine;
@@ -13,7 +14,7 @@ use muster_logic::host::operation::Failure;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::folders;
 use muster_logic::volumes::shares::{running_writer, writers_on};
-use muster_model::{AppName, Generation, HostId, ReplicaId, SealedRevision};
+use muster_model::{AppName, Generation, HostId, ReplicaId, SealedRevision, database_name};
 use muster_storage::Storage;
 use muster_storage::folders::remove_marker;
 use muster_storage::mounts::{MOUNT_TABLE, share};
@@ -29,7 +30,7 @@ pub(crate) async fn check_start(
     generation: Generation,
 ) -> Result<(), Failure> {
     remove_markers(core, storage, replica.app.clone()).await?;
-    super::standby::sync::shared::check_start(core, replica).await?;
+    sync::check_start(core, replica).await?;
     let replica = replica.clone();
     let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
     for path in paths.map_err(|error| Failure::from(error.message))?? {
@@ -72,7 +73,10 @@ pub(crate) async fn check_restart(
         Some(container) => {
             check_start(core, storage, &container.replica, container.generation).await?;
             let needs = missing::needs_of_container(core, engine, &container).await?;
-            missing::check_start(core, storage, &needs).await.map(|()| needs)
+            missing::check_start(core, storage, &needs).await?;
+            let ReplicaId { app, service, .. } = &container.replica;
+            sync::record_alone(core, database_name(app, service)).await?;
+            Ok(needs)
         }
         None => Err(Failure::from("its container no longer exists".to_owned())),
     }

@@ -23,6 +23,8 @@ pub enum SyncEvent {
     Waiting(String, u64),
     /// The database's session has to end, for this reason.
     End(String, u64, SyncNote),
+    /// The database's data is in place, and its server is about to confirm commits without a standby.
+    Alone(String),
     /// The database's commits no longer wait.
     Released(String, u64),
     /// A service gets no session, for this reason.
@@ -111,7 +113,7 @@ impl Core {
             let mut sync = self.sync().cloned().unwrap_or_default();
             let starting = self.machine.all_starting();
             let starting = starting.map(|(it, _)| database_name(&it.app, &it.service)).collect();
-            sync_gaps::review(&self.view(), &mut sync, (&wanted, &starting), now);
+            sync_gaps::update_report(&self.view(), &mut sync, (&wanted, &starting), now);
             self.update_standbys(out, |own| own.sync = sync);
         }
     }
@@ -139,11 +141,14 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
     match event {
         SyncEvent::Begin(name, standby, database) => {
             sync.notes.retain(|known, note| *known != name || *note != SyncNote::NotPostgres);
+            // A person may have started the server with Docker.
+            sync.complete_logs.remove(&name);
             return Some(SyncInput::Begin(name, standby, database));
         }
         SyncEvent::Waiting(name, id) => {
             if sync.ledger.stage(&name, id) == Some(SyncStage::Connecting) {
                 sync.notes.remove(&name);
+                sync.complete_logs.insert(name.clone(), id);
             }
             return Some(SyncInput::Waiting(name, id));
         }
@@ -153,6 +158,7 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
             }
             return Some(SyncInput::End(name, id));
         }
+        SyncEvent::Alone(name) => _ = sync.complete_logs.remove(&name),
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
         SyncEvent::Noted(name, note) => add_note(sync, name, note),
         SyncEvent::Failed(host, id, reason) => {

@@ -10,7 +10,7 @@ use crate::plan::gang::gang_of;
 use crate::view::ClusterView;
 use crate::volumes::protection::running;
 use crate::volumes::standby;
-use crate::volumes::standby::sync_gaps::catching_up;
+use crate::volumes::standby::sync_gaps::database_ahead_of;
 use muster_model::{
     Assignment, Availability, Deployment, HostId, HostWanted, Liveness, Phase, ReplicaId,
     WallSeconds,
@@ -110,7 +110,7 @@ pub fn failing_over(view: &ClusterView<'_>) -> BTreeMap<String, WallSeconds> {
                 (view.me, group.last_takeover(view)),
                 None,
             ) {
-                let is_usable = catching_up(view, (revision, group), copy).is_none();
+                let is_usable = database_ahead_of(view, (revision, group), copy).is_none();
                 let at = if is_usable { copy.at } else { WallSeconds::default() };
                 all.extend(group.volumes.keys().map(|name| (name.clone(), at)));
             }

@@ -7,7 +7,7 @@ use muster_api::{Impact, ImpactKind};
 use muster_logic::placement::spare_images::is_local;
 use muster_logic::plan::targets::deployment_of;
 use muster_logic::volumes::shares::{takeover_delay, writer_of};
-use muster_logic::volumes::standby::sync_gaps::catching_up;
+use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{
     MEMBERS_MAX, MEMBERS_MIN, automatic_successor, groups, writes,
 };
@@ -188,7 +188,8 @@ fn data_remedy(outage: &Outage<'_>, replica: &ReplicaId, data: &str) -> String {
     let source = (outage.host, group.last_takeover(outage.view));
     let is_overdue = automatic_successor(outage.view, (outage.revision, &group), source).is_none();
     let standby = outage.standby(&group);
-    let gap = standby.and_then(|(_, it)| catching_up(outage.view, (outage.revision, &group), it));
+    let gap =
+        standby.and_then(|(_, it)| database_ahead_of(outage.view, (outage.revision, &group), it));
     if let Some(name) = gap.filter(|_| group.rules.auto) {
         return format!("wait until `muster volume ls` shows `{name}` in sync; or, {promote}");
     }

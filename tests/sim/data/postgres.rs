@@ -223,6 +223,10 @@ impl World {
         let bug = self.postgres.bug;
         let may_release =
             self.hosts[host].core().may_release(DATABASE) || bug == Some(Bug::IgnoresTakeovers);
+        let may_release = may_release && !self.lacks_database(host);
+        if stage == SyncStage::Ended && may_release {
+            self.report_sync(host, SyncEvent::Alone(DATABASE.to_owned()));
+        }
         let server = self.postgres.servers.get_mut(&host);
         let link = server.as_ref().and_then(|it| it.link.as_ref()).filter(|it| it.session == id);
         let silence = link.map(|link| self.now.since(link.heard));
@@ -264,6 +268,10 @@ impl World {
             }
             (SyncStage::Connecting | SyncStage::Waiting, _) => {}
         }
+    }
+
+    fn lacks_database(&self, host: usize) -> bool {
+        self.contents.missing.get(&host).is_some_and(|missing| missing.contains_key(VOLUME))
     }
 
     fn begin_session(&mut self, host: usize) {
@@ -320,10 +328,17 @@ impl World {
                 SyncNote::Interrupted("the server has restarted".to_owned()),
             );
         }
-        match self.hosts[host].core.as_ref().is_none_or(|core| core.may_start_server(replica)) {
-            true => Ok(()),
-            false => Err(Failure::waiting("the end is not recorded yet".to_owned())),
+        let Some(core) = &self.hosts[host].core else { return Ok(()) };
+        if !core.may_start_server(replica) {
+            return Err(Failure::waiting("the end is not recorded yet".to_owned()));
         }
+        if replica.service.as_str() == "db" && core.sync().is_some_and(|it| !it.is_unused()) {
+            if self.lacks_database(host) {
+                return Err(Failure::waiting("its data is missing".to_owned()));
+            }
+            self.report_sync(host, SyncEvent::Alone(DATABASE.to_owned()));
+        }
+        Ok(())
     }
 
     /// Like [`Self::check_server_start`], for an existing container.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::sync_gaps::catching_up;
+use super::sync_gaps::database_ahead_of;
 use super::{Group, local_groups, successor};
 use crate::view::ClusterView;
 use crate::volumes::missing::{is_deliberate, lacks};
@@ -23,7 +23,8 @@ pub fn automatic_successor<'a>(
     let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
     let newest = successor(view, (revision, group), (from, number), None);
     let newest = newest.filter(|_| !is_deliberate(view, from, group));
-    let newest = newest.filter(|(_, copy)| catching_up(view, (revision, group), copy).is_none());
+    let newest =
+        newest.filter(|(_, copy)| database_ahead_of(view, (revision, group), copy).is_none());
     newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
 }
 

@@ -1,7 +1,7 @@
 //! Blocks automatic failover while a database is between sessions.
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
-//! until the next session has a copy. If its host fails in that gap, the services wait for the host or for a command.
+//! until the next session has a copy. If its host or disk fails in that gap, the services wait for that or for a command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use muster_model::{
 };
 
 /// Returns a database whose commits a copy may lack, although its standby has not failed.
-pub fn catching_up(
+pub fn database_ahead_of(
     view: &ClusterView<'_>,
     (revision, group): (&Revision, &Group),
     copy: &StandbyCopy,
@@ -27,9 +27,11 @@ pub fn catching_up(
         if let Some(session) = session.filter(|it| it.stage == SyncStage::Waiting) {
             return log.is_none_or(|log| log.session != session.id);
         }
-        // A failing disk stops the server, and its log has the last commits.
+        // A failing disk ends a session too. Only a host without the data is sure not to have started the server since.
+        let complete = source.and_then(|it| it.complete_logs.get(name));
         if was_stopped(view, (&copy.from, name), copy.at)
-            || log.is_some() && lacks(view, &copy.from, group)
+            || log.is_some_and(|log| complete == Some(&log.session))
+                && lacks(view, &copy.from, group)
         {
             return false;
         }
@@ -55,7 +57,7 @@ pub(crate) fn is_database(view: &ClusterView<'_>, name: &str) -> bool {
 
 /// Notes which databases have come from another host and which are stopped, and drops what is no longer of use.
 /// `starting` names the services whose container may be about to run.
-pub(crate) fn review(
+pub(crate) fn update_report(
     view: &ClusterView<'_>,
     own: &mut HostSync,
     (wanted, starting): (&BTreeMap<String, Candidate>, &BTreeSet<String>),
@@ -66,6 +68,7 @@ pub(crate) fn review(
     own.notes.retain(|name, note| {
         wanted.contains_key(name) || has_moved && matches!(note, SyncNote::Interrupted(_))
     });
+    own.complete_logs.retain(|name, _| wanted.contains_key(name));
     let mut stopped = BTreeMap::new();
     for (name, candidate) in wanted {
         if !own.ledger.sessions.contains_key(name) && is_database(view, name) {

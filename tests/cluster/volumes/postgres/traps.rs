@@ -81,6 +81,36 @@ fn failed_disk_loses_no_commit_although_another_copy_is_newer() {
 }
 
 #[test]
+fn missing_disk_is_awaited_only_if_it_has_commits_that_no_log_has() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    let reboot_without_disk = |host: &str| {
+        db.cut_power(host);
+        db.control(&["disk", host, VOLUMES, "unplug"]);
+        db.power_on(host);
+    };
+    let Session { writer, .. } = db.await_in_sync();
+    // A planned stop releases the commits.
+    db.control(&["stop", &writer, "agent", "TERM"]);
+    db.await_commits();
+    reboot_without_disk(&writer);
+    wait_for("the database waits, and `ps` says why", LONG_TIMEOUT, || {
+        let list = db.shell(&writer, &db.folder, "MUSTER ps --json").stdout;
+        list.contains(", which may lack the last commits of `shop/db`")
+    });
+    db.cut_power(&writer);
+    db.control(&["disk", &writer, VOLUMES, "plug"]);
+    db.power_on(&writer);
+    let session = db.await_in_sync();
+    assert_eq!(session.writer, writer);
+    db.assert_nothing_lost();
+
+    reboot_without_disk(&writer);
+    db.await_commits();
+    assert_eq!(db.writer(), session.standby);
+    db.assert_nothing_lost();
+}
+
+#[test]
 fn volume_commits_under_plain_docker_and_from_a_backup() {
     let db = Database::start(Setup::TWO_HOSTS);
     db.set_up_backups();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::relay::{self, End};
 use super::server::{Container, ScriptError};
-use super::shared::{POLL_INTERVAL, STAGE_INTERVAL, lock, report, until};
+use super::shared::{POLL_INTERVAL, STAGE_INTERVAL, lock, record_alone, report, until};
 use crate::cluster::Cluster;
 use muster_logic::core::{Core, SyncEvent};
 use muster_logic::volumes::standby::sync::{Candidate, candidates};
@@ -270,7 +270,7 @@ async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: Sync
     let has_ended =
         move |core: &Core| stage(core, &ending, id).is_none_or(|it| it == SyncStage::Ended);
     until(core, STAGE_INTERVAL, has_ended).await;
-    let Database { container, owner, .. } = session.database.clone();
+    let Database { container, owner, volume, .. } = session.database.clone();
     let container = Container { cluster, id: container, owner: Some(owner) };
     let may_release = move |core: &Core| core.may_release(&key);
     // The settings do not outlive a run of the container.
@@ -278,7 +278,10 @@ async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: Sync
         let mut own = all.iter().filter(|it| it.id == container.id);
         !own.any(|it| matches!(it.state, ContainerState::Running | ContainerState::Paused))
     };
+    // A server without its data is about to stop. Its commits keep waiting, so that its log can take over.
     while !(core.query(may_release.clone()).await == Ok(true)
+        && !cluster.has_lost(&volume).await
+        && record_alone(core, name.to_owned()).await.is_ok()
         && container.run(server::release(id)).await.is_ok()
         || cluster.engine.containers().await.is_ok_and(is_gone))
     {

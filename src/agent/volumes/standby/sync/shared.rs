@@ -100,6 +100,22 @@ pub(crate) async fn check_start(core: &CoreHandle, replica: &ReplicaId) -> Resul
     })
 }
 
+/// Records that a database's server is about to confirm commits that are in no log. Call it after the data has been
+/// found, so that a server that cannot run does not block a failover.
+///
+/// # Errors
+///
+/// If that cannot be stored.
+pub(crate) async fn record_alone(core: &CoreHandle, name: String) -> Result<(), String> {
+    let key = name.clone();
+    let has_log =
+        move |core: &Core| core.sync().is_some_and(|it| it.complete_logs.contains_key(&key));
+    match core.query(has_log).await.map_err(|error| error.message)? {
+        true => report(core, SyncEvent::Alone(name)).await,
+        false => Ok(()),
+    }
+}
+
 /// Sends an event to the core, and waits until it is on the disk.
 pub(super) async fn report(core: &CoreHandle, event: SyncEvent) -> Result<(), String> {
     let event = Event::Standby(Box::new(StandbyEvent::Sync(event)));
