@@ -127,7 +127,8 @@ fn events_print_time_and_host_or_json() {
     check(&cluster.run("events"), 0, lines, "");
     let all = cluster.succeeds("events --verbose").stdout;
     assert!(all.contains(revision) && all.contains("plan 1 of app"), "{all}");
-    check(&cluster.run("events --app blog"), 0, "", "");
+    let warning = "warning: no app `blog` in this cluster; `muster ls` lists the apps\n";
+    check(&cluster.run("events --app blog"), 0, "", warning);
     let output = cluster.run("events --app shop --json");
     let line: serde_json::Value = serde_json::from_str(output.stdout.trim_end()).unwrap();
     assert_eq!((&line["kind"], &line["at"]), (&"replica_ready".into(), &1_700_000_001_u64.into()));

@@ -115,13 +115,22 @@ fn time(event: &ClusterEvent) -> jiff::Timestamp {
 }
 
 pub(crate) async fn run(args: EventsArgs, context: &Context) -> CliResult {
+    let app = args.app.map(AppName::new);
     let query = EventsQuery {
-        app: args.app.map(AppName::new),
+        app: app.clone(),
         since: args.since,
         follow: args.follow,
         ..EventsQuery::default()
     };
     let client = context.client();
+    // The app may have been removed, or not be deployed yet.
+    if let Some(app) = app
+        && client.revision(&app).await.is_err_and(|error| error.is_not_found())
+    {
+        context
+            .printer
+            .warn(&format!("no app `{app}` in this cluster; `muster ls` lists the apps"));
+    }
     let mut reader = EventsReader::new(query);
     let mut events = client.events(&reader.ask()).await?;
     while let Some(item) = next(&mut events, args.follow).await {
