@@ -99,10 +99,16 @@ struct Sender {
     stage: Option<(SyncStage, Moment)>,
 }
 
+impl Postgres {
+    pub(crate) fn is_started(&self) -> bool {
+        self.n_ticks > 0
+    }
+}
+
 impl World {
     /// Treats the database as PostgreSQL from now on, and lets agents update copies by themselves.
     pub(crate) fn start_postgres(&mut self) {
-        if self.postgres.n_ticks == 0 {
+        if !self.postgres.is_started() {
             self.tick_postgres();
         }
     }
@@ -224,7 +230,7 @@ impl World {
         let may_release =
             self.hosts[host].core().may_release(DATABASE) || bug == Some(Bug::IgnoresTakeovers);
         let may_release = may_release && !self.lacks_database(host);
-        if stage == SyncStage::Ended && may_release {
+        if stage == SyncStage::Ended && may_release && self.postgres.servers.contains_key(&host) {
             self.report_sync(host, SyncEvent::Alone(DATABASE.to_owned()));
         }
         let server = self.postgres.servers.get_mut(&host);

@@ -96,12 +96,6 @@ impl World {
         if let Operation::Remove { container, .. } = &operation {
             super::invariants::check_drained(self, index, container);
         }
-        if let Operation::Start { container, .. } = &operation
-            && let Err(failure) = self.check_server_restart(index, container)
-        {
-            let finish = AgentEvent::Continue(id, Continuation::Finish(Err(failure)));
-            return self.schedule_on(index, Duration::from_millis(1), finish);
-        }
         let host = &mut self.hosts[index];
         host.engine.tick(now);
         let (after, then) = match operation {
@@ -124,6 +118,10 @@ impl World {
                 self.fault_counts.pulls += u64::from(!images.is_empty());
                 let pull = if images.is_empty() { 0 } else { 1_000 + self.rng.below(5_000) };
                 (Duration::from_millis(pull), Continuation::Pull(images))
+            }
+            // The check before this start reports to the core, which has to wait until its earlier writes are applied.
+            Operation::Start { container, .. } if self.postgres.is_started() => {
+                (Duration::ZERO, Continuation::Start(container))
             }
             Operation::Start { container, secrets: _ } => {
                 finish_after(60, host.engine.start(&container))

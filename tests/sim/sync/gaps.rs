@@ -3,6 +3,7 @@
 
 use muster_logic::core::SyncEvent;
 use muster_logic::volumes::moves;
+use muster_logic::volumes::standby::sync::Recovery;
 use muster_model::{DataLoss, MOVE_COMMAND};
 
 use super::{END_PERIOD, RULES, SYNC_TIMEOUT, app, await_takeover, heal, setup};
@@ -33,7 +34,7 @@ pub(crate) fn writer_fails(run: &mut Run) {
 pub(crate) fn disk_fails(run: &mut Run) {
     let (writer, standby) = setup(run, RULES);
     lose_disk_for_a_while(run, writer);
-    assert!(!await_takeover(run, standby).1, "commits are lost although it was in sync");
+    assert_eq!(await_takeover(run, standby), (Some(Recovery::Complete), false));
     let hosts = heal(run);
     fail_after_each_change(run, hosts, lose_disk_for_a_while);
 }

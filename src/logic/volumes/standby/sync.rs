@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::sync_gaps::outlasts_its_disk;
 use super::{Group, keepers, local_groups};
 use crate::view::ClusterView;
 use muster_model::{
@@ -113,7 +114,8 @@ pub fn in_sync(view: &ClusterView<'_>, host: &HostId, copy: &StandbyCopy) -> BTr
     let Some(source) = report(view, &copy.from) else { return BTreeSet::new() };
     let logs = copy.logs.iter().filter(|(name, log)| {
         let others = view.state.standbys().map(|(_, report)| &report.sync.ledger);
-        source.ledger.is_in_sync(&copy.from, (name, log.session), others)
+        let is_waited_for = source.ledger.is_in_sync(&copy.from, (name, log.session), others);
+        (is_waited_for || outlasts_its_disk(view, copy, name))
             && failure(view, host, (&copy.from, log.session)).is_none()
     });
     logs.map(|(name, _)| name.clone()).collect()

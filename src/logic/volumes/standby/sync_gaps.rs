@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Group;
 use super::sync::{Candidate, report, services};
 use crate::view::ClusterView;
-use crate::volumes::missing::lacks;
 use muster_model::{
-    HostId, HostSync, Revision, StandbyCopy, SyncNote, SyncStage, WallSeconds, database_name,
+    HostId, HostSync, Liveness, Revision, StandbyCopy, SyncNote, SyncStage, WallSeconds,
+    database_name, is_within,
 };
 
 /// Returns a database whose commits a copy may lack, although its standby has not failed.
@@ -27,12 +27,7 @@ pub fn database_ahead_of(
         if let Some(session) = session.filter(|it| it.stage == SyncStage::Waiting) {
             return log.is_none_or(|log| log.session != session.id);
         }
-        // A failing disk ends a session too. Only a host without the data is sure not to have started the server since.
-        let complete = source.and_then(|it| it.complete_logs.get(name));
-        if was_stopped(view, (&copy.from, name), copy.at)
-            || log.is_some_and(|log| complete == Some(&log.session))
-                && lacks(view, &copy.from, group)
-        {
+        if was_stopped(view, (&copy.from, name), copy.at) || outlasts_its_disk(view, copy, name) {
             return false;
         }
         match source.and_then(|it| it.notes.get(name)) {
@@ -40,6 +35,20 @@ pub fn database_ahead_of(
             None => is_database(view, name),
         }
     })
+}
+
+/// Returns true if a database's data is missing, and the log of a copy has all its commits although the session is over.
+pub(super) fn outlasts_its_disk(view: &ClusterView<'_>, copy: &StandbyCopy, name: &str) -> bool {
+    let (Some(log), Some(source)) = (copy.logs.get(name), view.state.standbys_of(&copy.from))
+    else {
+        return false;
+    };
+    let host = view.hosts.get(&copy.from);
+    let mut missing = host.into_iter().flat_map(|host| host.facts.missing_data.keys());
+    source.sync.complete_logs.get(name) == Some(&log.session)
+        && missing.any(|data| copy.volumes.iter().any(|volume| is_within(data, volume)))
+        // A silent host may have found its data again. After giving it up, the host would have waited for a takeover.
+        && (view.liveness(&copy.from) != Liveness::Dead || source.given_up.contains(&log.volume))
 }
 
 /// Returns true if a database has been stopped since before `at`, by its host's clock.

@@ -35,6 +35,8 @@ pub(super) struct Setup {
     pub disk_megabytes: u32,
     /// Whether the client also causes checkpoints and new segments.
     pub has_churn: bool,
+    /// Whether the service also has the volume `shop_files`.
+    pub has_files: bool,
 }
 
 impl Setup {
@@ -46,20 +48,25 @@ impl Setup {
         rules: "sync: true, every: 10s, failover: auto",
         disk_megabytes: 2000,
         has_churn: false,
+        has_files: false,
     };
     pub(super) const TWO_HOSTS: Self = Self { n_hosts: 2, ..Self::THREE_HOSTS };
 
     fn compose_file(&self) -> String {
         let Self { version, keys, environment, rules, .. } = self;
         let target = if *version < 18 { "/var/lib/postgresql/data" } else { "/var/lib/postgresql" };
+        let (mount, files) = match self.has_files {
+            true => (", 'files:/files'", format!("  files: {{ x-standby: {{ {rules} }} }}\n")),
+            false => ("", String::new()),
+        };
         format!(
             "services:
-  db: {{ {keys} image: 'postgres:{version}', restart: always, ports: ['5432:5432'], volumes: ['data:{target}'],
+  db: {{ {keys} image: 'postgres:{version}', restart: always, ports: ['5432:5432'], volumes: ['data:{target}'{mount}],
     environment: {{ {environment} POSTGRES_HOST_AUTH_METHOD: trust }} }}
 volumes:
   data:
     x-standby: {{ {rules} }}
-"
+{files}"
         )
     }
 }

@@ -74,8 +74,20 @@ fn failed_disk_loses_no_commit_although_another_copy_is_newer() {
     db.await_commits();
     db.control(&["disk", &writer, VOLUMES, "unplug"]);
     db.await_event(&format!(
-        "failed over to `{standby}`, because the data on `{writer}` is missing"
+        "to `{standby}`, because the data on `{writer}` is missing: `shop/db` kept every commit"
     ));
+    db.await_commits();
+    db.assert_nothing_lost();
+}
+
+/// muster stops the server itself, which must not count as a gap between sessions.
+#[test]
+fn loss_of_other_data_fails_over_with_every_commit() {
+    let db = Database::start(Setup { has_files: true, ..Setup::THREE_HOSTS });
+    let Session { writer, standby, .. } = db.await_in_sync();
+    db.run_on(&writer, &format!("mv {VOLUMES}/shop_files/_data {VOLUMES}/shop_files/lost"));
+    db.await_event("`shop/db` kept every commit");
+    assert_eq!(db.writer(), standby);
     db.await_commits();
     db.assert_nothing_lost();
 }

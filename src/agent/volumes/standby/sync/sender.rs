@@ -278,9 +278,13 @@ async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: Sync
         let mut own = all.iter().filter(|it| it.id == container.id);
         !own.any(|it| matches!(it.state, ContainerState::Running | ContainerState::Paused))
     };
-    // A server without its data is about to stop. Its commits keep waiting, so that its log can take over.
+    // The commits of a server that is about to stop keep waiting, so that its log stays complete.
+    let is_stopping = async || {
+        cluster.has_lost(&volume).await
+            || matches!(note, SyncNote::Interrupted(_)) && !container.is_serving().await
+    };
     while !(core.query(may_release.clone()).await == Ok(true)
-        && !cluster.has_lost(&volume).await
+        && !is_stopping().await
         && record_alone(core, name.to_owned()).await.is_ok()
         && container.run(server::release(id)).await.is_ok()
         || cluster.engine.containers().await.is_ok_and(is_gone))

@@ -67,6 +67,11 @@ impl Container<'_> {
         Ok(Server::parse(&self.run(server::describe()).await?))
     }
 
+    /// Returns true if the server is ready, even if it has no connection to spare.
+    pub(super) async fn is_serving(&self) -> bool {
+        matches!(self.describe().await, Ok(_) | Err(ScriptError::Failed(_)))
+    }
+
     /// Replaces the note about a failed check if the server has stopped meanwhile, which would fail any check.
     pub(super) async fn unless_stopped(&self, note: SyncNote) -> SyncNote {
         if matches!(note, SyncNote::NotPostgres | SyncNote::Interrupted(_)) {
