@@ -1,11 +1,12 @@
-//! Describes data that a change would give up although its plan lists no volume.
+//! Describes data or protection that a change would give up although its plan does not show that.
 
 use std::collections::BTreeSet;
 
 use muster_api::{Advice, Refusal};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::lost::{given_up_by_accident, lost_data};
-use muster_model::{Intent, Revision};
+use muster_logic::volumes::standby::{Group, groups};
+use muster_model::{Intent, Revision, SealedRevision};
 
 /// Keeps commands such as `start` and `scale` from running a service without the folders of a removed host.
 pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> {
@@ -34,6 +35,26 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
         hint: Some("give a volume a name to keep it".to_owned()),
     });
     lost.into_iter().chain(anonymous).collect()
+}
+
+/// Points out that a change turns off `sync` or automatic failover. Rules in a file replace those of the cluster as a
+/// whole, so adding one key can turn off others.
+pub fn reduced_protection(view: &ClusterView<'_>, requested: &SealedRevision) -> Vec<Advice> {
+    let current = view.state.winner(&requested.app).filter(|_| requested.intent == Intent::Run);
+    let before = current.map(groups).unwrap_or_default();
+    let advise = |group: &Group| {
+        let old = before.iter().find(|old| group.volumes.keys().any(|name| old.contains(name)))?;
+        let dropped = [
+            (old.rules.auto && !group.rules.auto).then_some("failover: auto"),
+            (old.rules.sync && !group.rules.sync).then_some("sync: true"),
+        ];
+        let keys = Vec::from_iter(dropped.into_iter().flatten()).join(", ");
+        (!keys.is_empty()).then(|| Advice {
+            message: format!("this turns off `{keys}` for `{}`", group.name()),
+            hint: Some("to keep that, add it to `x-standby`".to_owned()),
+        })
+    };
+    groups(requested).iter().filter_map(advise).collect()
 }
 
 fn recovery_hint(Revision { app, .. }: &Revision) -> String {

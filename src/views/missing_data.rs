@@ -5,7 +5,7 @@ use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{automatic_successor, groups, successor};
-use muster_model::{Assignment, Liveness, SealedRevision};
+use muster_model::{Assignment, Liveness, SealedRevision, is_within};
 
 /// Returns what the live hosts are missing.
 pub fn all(view: &ClusterView<'_>) -> Vec<MissingData> {
@@ -42,14 +42,17 @@ pub(super) fn annotate(
     let failover = group.and_then(|group| {
         let (subject, source) = ((&**revision, &group), (from, group.last_takeover(view)));
         let (host, copy) = successor(view, subject, source, None)?;
-        let (host, volume) = (view.host_name(host), group.name());
+        let volume = group.volumes.keys().find(|volume| is_within(name, volume))?;
+        let host = view.host_name(host);
         let promote =
             format!("`muster volume failover {volume}` fails over to the copy on `{host}`");
         Some(match automatic_successor(view, subject, source) {
             _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
             None => match database_ahead_of(view, subject, copy) {
-                Some(name) => format!("{promote}, which may lack the last commits of `{name}`"),
+                Some(name) => format!(
+                    "muster waits for it; {promote}, which may lack the last commits of `{name}`"
+                ),
                 None => format!("{promote}, which is overdue"),
             },
         })

@@ -5,7 +5,7 @@ pub(crate) mod gaps;
 
 use std::time::Duration;
 
-use muster_logic::core::{Event, Freeze, SyncEvent};
+use muster_logic::core::{Core, Event, Freeze, SyncEvent};
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::standby::sync::{Recovery, SyncState, states};
 use muster_model::{ContainerState, Revision, StandbyRules};
@@ -39,7 +39,10 @@ fn app(rules: StandbyRules, tag: &str) -> Revision {
 
 /// Returns what the host that runs the database says about it.
 fn state(world: &World) -> Option<SyncState> {
-    let core = world.hosts[world.host_of("db")?].core.as_ref()?;
+    state_on(world.hosts[world.host_of("db")?].core.as_ref()?)
+}
+
+fn state_on(core: &Core) -> Option<SyncState> {
     let revision = core.state().winner(&shop_name())?;
     states(&core.view(), (revision, groups(revision).first()?), core.me()).remove(&"db".into())
 }

@@ -173,7 +173,9 @@ impl Agent {
             preview.notes.extend(resolve::advice(&core.view(), &found.0.revision));
             preview.notes.extend(views::ingress::advice(&core.view(), &found.0.revision));
             if refusals.is_empty() {
-                preview.notes.extend(views::data_loss::advice(&core.view(), &found.0.revision));
+                let (view, revision) = (core.view(), &found.0.revision);
+                preview.notes.extend(views::data_loss::advice(&view, revision));
+                preview.notes.extend(views::data_loss::reduced_protection(&view, revision));
             }
             if is_from_folder && !preview.changes.is_empty() {
                 preview.notes.extend(views::sources::advice(core.state(), &app));

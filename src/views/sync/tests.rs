@@ -100,6 +100,19 @@ fn every_state_but_in_sync_is_a_reduced_protection() {
 }
 
 #[test]
+fn change_that_turns_off_sync_or_failover_gets_a_warning() {
+    let cluster = cluster("/data", SYNC);
+    let advised = |rules| {
+        let requested = shop(2, "/data", rules).into();
+        let all = cluster.look(|view| crate::data_loss::reduced_protection(view, &requested));
+        Vec::from_iter(all.into_iter().map(|advice| advice.message))
+    };
+    assert!(advised(StandbyRules { every: 10, ..SYNC }).is_empty());
+    let message = "this turns off `failover: auto, sync: true` for `shop_data`";
+    assert_eq!(advised(StandbyRules { auto: false, sync: false, ..SYNC }), [message]);
+}
+
+#[test]
 fn stopped_database_is_listed_without_a_warning() {
     let mut cluster = cluster("/data", SYNC);
     note(&mut cluster, SyncNote::Behind("the server has stopped".to_owned()));

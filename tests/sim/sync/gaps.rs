@@ -3,10 +3,10 @@
 
 use muster_logic::core::SyncEvent;
 use muster_logic::volumes::moves;
-use muster_logic::volumes::standby::sync::Recovery;
+use muster_logic::volumes::standby::sync::{Recovery, SyncState};
 use muster_model::{DataLoss, MOVE_COMMAND};
 
-use super::{END_PERIOD, RULES, SYNC_TIMEOUT, app, await_takeover, heal, setup};
+use super::{END_PERIOD, RULES, SYNC_TIMEOUT, app, await_takeover, heal, setup, state_on};
 use crate::simulator::apps::shop_name;
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
@@ -33,16 +33,24 @@ pub(crate) fn writer_fails(run: &mut Run) {
 /// The database's disk fails while it is in sync, and then soon after each change.
 pub(crate) fn disk_fails(run: &mut Run) {
     let (writer, standby) = setup(run, RULES);
+    lose_disk(run, writer);
+    run.world.run_for(END_PERIOD);
+    let core = run.world.hosts[writer].core();
+    assert!(matches!(state_on(core), Some(SyncState::InSync(_))), "{:?}", state_on(core));
     lose_disk_for_a_while(run, writer);
     assert_eq!(await_takeover(run, standby), (Some(Recovery::Complete), false));
     let hosts = heal(run);
     fail_after_each_change(run, hosts, lose_disk_for_a_while);
 }
 
-fn lose_disk_for_a_while(run: &mut Run, host: usize) {
+fn lose_disk(run: &mut Run, host: usize) {
     let loss = DataLoss::new("is gone");
     run.world.contents.missing.insert(host, [(VOLUME.to_owned(), loss)].into());
     run.world.observe(host);
+}
+
+fn lose_disk_for_a_while(run: &mut Run, host: usize) {
+    lose_disk(run, host);
     run.world.run_for(5 * END_PERIOD);
     run.world.contents.missing.clear();
     run.world.observe(host);

@@ -178,7 +178,9 @@ fn describe(found: &VolumePromoted) -> String {
     let mut text = format!(
         "{names} will continue on host `{host}` with the copy from {time}, which is {age} old"
     );
-    if !found.in_sync.is_empty() {
+    if found.in_sync.is_empty() {
+        text += "; all later writes and commits are left behind";
+    } else {
         let names = show::quoted_list(&found.in_sync);
         text += &format!(
             "; the copy of {names} is in sync and loses no commit, but any other data is up to {age} older"

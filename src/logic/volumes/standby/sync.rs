@@ -99,6 +99,13 @@ pub fn states(
                 return Some(SyncState::CatchingUp(standby));
             }
         }
+        let has_every_commit = |standby: &&HostId| {
+            let copy = group.copy_on(view, standby).filter(|copy| copy.from == *host);
+            copy.is_some_and(|copy| outlasts_its_disk(view, copy, &name))
+        };
+        if let Some(standby) = view.hosts.keys().copied().find(has_every_commit) {
+            return Some(SyncState::InSync(standby.clone()));
+        }
         Some(match report.notes.get(&name)?.clone() {
             SyncNote::NotPostgres => SyncState::NotPostgres,
             SyncNote::Declined(reason) => SyncState::Declined(reason),
