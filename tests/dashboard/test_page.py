@@ -198,7 +198,9 @@ class WithFakeAgent(FakeAgentTest):
         editor.evaluate("(area) => { area.scrollLeft = 200 }")
         expect(colours.locator("> div")).to_have_css("translate", "-200px")
 
-        editor.fill("# a long file\n" * 4000)
+        # One event, as for a paste. `fill` inserts line by line, which takes minutes on a busy machine.
+        paste = "(area, text) => { area.value = text; area.dispatchEvent(new Event('input', { bubbles: true })) }"
+        editor.evaluate(paste, "# a long file\n" * 4000)
         expect(colours).to_be_hidden()
         expect(editor).not_to_have_css("color", "rgba(0, 0, 0, 0)")
         button(page, ".env").click()
