@@ -1,4 +1,4 @@
-//! Describes data or protection that a change would give up although its plan does not show that.
+//! Warns about losses of data or protection that the plan of a change does not show.
 
 use std::collections::BTreeSet;
 

@@ -208,7 +208,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns true if a part of some data in use is missing now, so that its services are about to be stopped.
+    /// Checks the disk, and returns true if anything that replicas need at or below `data` is missing.
     pub(crate) async fn has_lost(&self, data: &str) -> bool {
         let needs = self.core.query(|core: &Core| local_needs(&core.view())).await;
         for (name, need) in needs.iter().flatten().filter(|(name, _)| is_within(name, data)) {

@@ -123,7 +123,7 @@ pub(crate) async fn run(args: EventsArgs, context: &Context) -> CliResult {
         ..EventsQuery::default()
     };
     let client = context.client();
-    // The app may have been removed, or not be deployed yet.
+    // Only a warning: a removed app still has events, and a new one may be about to be deployed.
     if let Some(app) = app
         && client.revision(&app).await.is_err_and(|error| error.is_not_found())
     {

@@ -141,7 +141,7 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
     match event {
         SyncEvent::Begin(name, standby, database) => {
             sync.notes.retain(|known, note| *known != name || *note != SyncNote::NotPostgres);
-            // A person may have started the server with Docker.
+            // The server may have been started with `docker start`, which bypasses `Alone`.
             sync.complete_logs.remove(&name);
             return Some(SyncInput::Begin(name, standby, database));
         }

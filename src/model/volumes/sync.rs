@@ -22,7 +22,7 @@ pub struct HostSync {
     pub failures: Vec<(HostId, u64, String)>,
     /// The entries in `failures` that were caused by a planned agent restart.
     pub restarts: BTreeSet<(HostId, u64)>,
-    /// The id of each database's last session, as long as the log of that session has every confirmed commit.
+    /// Id of the session whose log has every confirmed commit, by database. Removed when the server commits alone.
     pub complete_logs: BTreeMap<String, u64>,
     /// When each [interrupted](SyncNote::Interrupted) server stopped. A later copy has all its commits.
     pub stopped: BTreeMap<String, WallSeconds>,

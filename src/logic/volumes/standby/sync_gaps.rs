@@ -1,7 +1,7 @@
 //! Blocks automatic failover while a database is between sessions.
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
-//! until the next session has a copy. If its host or disk fails in that gap, the services wait for that or for a command.
+//! until the next session has a copy. If its host or disk fails in that gap, failover is manual.
 
 use std::collections::{BTreeMap, BTreeSet};
 

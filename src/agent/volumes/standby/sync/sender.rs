@@ -278,7 +278,7 @@ async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: Sync
         let mut own = all.iter().filter(|it| it.id == container.id);
         !own.any(|it| matches!(it.state, ContainerState::Running | ContainerState::Paused))
     };
-    // The commits of a server that is about to stop keep waiting, so that its log stays complete.
+    // Do not release commits on a server that is stopping: the standby's log would no longer be complete.
     let is_stopping = async || {
         cluster.has_lost(&volume).await
             || matches!(note, SyncNote::Interrupted(_)) && !container.is_serving().await

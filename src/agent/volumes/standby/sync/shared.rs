@@ -100,8 +100,8 @@ pub(crate) async fn check_start(core: &CoreHandle, replica: &ReplicaId) -> Resul
     })
 }
 
-/// Records that a database's server is about to confirm commits that are in no log. Call it after the data has been
-/// found, so that a server that cannot run does not block a failover.
+/// Records that a server is about to commit without a standby. Call this only after checking its data, or a start that
+/// fails on a missing disk would block the failover.
 ///
 /// # Errors
 ///
