@@ -19,7 +19,7 @@ use crate::images::{ImageFetcher, ImageRequest};
 use crate::monitoring::logs::{Masks, mask_message, mask_output};
 use crate::volumes::local_host::LocalHost;
 use crate::volumes::shares::{check_restart, check_start};
-use crate::volumes::standby::sync::shared::record_alone;
+use crate::volumes::standby::sync::shared::record_asynchronous;
 use crate::volumes::{Mover, missing};
 use muster_data_steps::takeover;
 use muster_docker::dynamic::Engine;
@@ -314,7 +314,8 @@ impl Executor {
         };
         // Fetching the image may have taken long.
         check_start(&progress.core, &self.storage, &run.replica, run.generation).await?;
-        record_alone(&progress.core, database_name(&run.replica.app, &run.replica.service)).await?;
+        record_asynchronous(&progress.core, database_name(&run.replica.app, &run.replica.service))
+            .await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         let _starting = self.mover.starts.begin(&Vec::from_iter(needs.keys().cloned())).await;
         // Report before checking, so that a concurrent `down` either cancels this start or waits for it.

@@ -75,7 +75,7 @@ pub(crate) async fn check_restart(
             let needs = missing::needs_of_container(core, engine, &container).await?;
             missing::check_start(core, storage, &needs).await?;
             let ReplicaId { app, service, .. } = &container.replica;
-            sync::record_alone(core, database_name(app, service)).await?;
+            sync::record_asynchronous(core, database_name(app, service)).await?;
             Ok(needs)
         }
         None => Err(Failure::from("its container no longer exists".to_owned())),

@@ -10,8 +10,8 @@ use crate::volumes::standby::sync::{candidates, obstacle};
 use crate::volumes::standby::{sync_gaps, takeover_host};
 use crate::volumes::witness::peer_of;
 use muster_model::{
-    AppName, Database, HostId, HostSync, Replay, ReplicaId, SyncNote, SyncSession, SyncStage,
-    WallSeconds, database_name, is_within,
+    AppName, ContainerState, Database, HostId, HostSync, Replay, ReplicaId, SyncNote, SyncSession,
+    SyncStage, WallSeconds, database_name, is_within,
 };
 
 /// What the agent has done or seen. Strings name databases, and numbers are ids of sessions.
@@ -24,7 +24,7 @@ pub enum SyncEvent {
     /// The database's session has to end, for this reason.
     End(String, u64, SyncNote),
     /// The database's data is in place, and its server is about to confirm commits without a standby.
-    Alone(String),
+    Asynchronous(String),
     /// The database's commits no longer wait.
     Released(String, u64),
     /// A service gets no session, for this reason.
@@ -70,6 +70,18 @@ impl Core {
             })
     }
 
+    /// Returns true if [`SyncEvent::Asynchronous`] has to be stored before a container of a service starts. The new
+    /// container may be a server although the previous one was not.
+    pub fn must_record_asynchronous(&self, name: &str, now: WallSeconds) -> bool {
+        let Some(own) = self.sync() else { return false };
+        let view = self.view();
+        own.complete_logs.contains_key(name)
+            || own.notes.get(name) == Some(&SyncNote::NotPostgres)
+                && candidates(&view, &[], now).get(name).is_some_and(|candidate| {
+                    sync_gaps::mounts_unprotected_database(&view, view.me, &candidate.mounts)
+                })
+    }
+
     /// Applies an event, records the sessions of other hosts, and completes the ends that those hosts have recorded.
     pub(super) fn step_sync(&mut self, event: Option<SyncEvent>, out: &mut Vec<Effect>) {
         let is_used = self.state.standbys().any(|(_, report)| !report.sync.is_unused());
@@ -94,7 +106,9 @@ impl Core {
     /// Ends the sessions that cannot go on, and drops the notes about services that are gone.
     pub(super) fn review_sync(&mut self, now: WallSeconds, out: &mut Vec<Effect>) {
         self.step_sync(None, out);
-        let has_services = |it: &HostSync| !it.ledger.sessions.is_empty() || !it.notes.is_empty();
+        let has_services = |it: &HostSync| {
+            !(it.ledger.sessions.is_empty() && it.notes.is_empty() && it.last_servers.is_empty())
+        };
         if !self.observed || !self.state.standbys().any(|(_, report)| has_services(&report.sync)) {
             return;
         }
@@ -111,9 +125,14 @@ impl Core {
         }
         if !self.state.is_removed(&self.me) {
             let mut sync = self.sync().cloned().unwrap_or_default();
-            let starting = self.machine.all_starting();
-            let starting = starting.map(|(it, _)| database_name(&it.app, &it.service)).collect();
-            sync_gaps::update_report(&self.view(), &mut sync, (&wanted, &starting), now);
+            let running =
+                self.machine.seen().containers.iter().filter(|it| {
+                    matches!(it.state, ContainerState::Running | ContainerState::Paused)
+                });
+            let starting = self.machine.all_starting().map(|(replica, _)| replica);
+            let active = running.map(|it| &it.replica).chain(starting);
+            let active = active.map(|it| database_name(&it.app, &it.service)).collect();
+            sync_gaps::track_gaps(&self.view(), &mut sync, (&wanted, &active), now);
             self.update_standbys(out, |own| own.sync = sync);
         }
     }
@@ -140,9 +159,9 @@ impl Core {
 fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Database>> {
     match event {
         SyncEvent::Begin(name, standby, database) => {
-            sync.notes.retain(|known, note| *known != name || *note != SyncNote::NotPostgres);
-            // The server may have been started with `docker start`, which bypasses `Alone`.
-            sync.complete_logs.remove(&name);
+            // The server may have been started with `docker start`, which muster does not record.
+            apply(sync, SyncEvent::Asynchronous(name.clone()));
+            sync.last_servers.insert(name.clone(), database.clone());
             return Some(SyncInput::Begin(name, standby, database));
         }
         SyncEvent::Waiting(name, id) => {
@@ -158,7 +177,10 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
             }
             return Some(SyncInput::End(name, id));
         }
-        SyncEvent::Alone(name) => _ = sync.complete_logs.remove(&name),
+        SyncEvent::Asynchronous(name) => {
+            sync.complete_logs.remove(&name);
+            sync.notes.retain(|known, note| *known != name || *note != SyncNote::NotPostgres);
+        }
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
         SyncEvent::Noted(name, note) => add_note(sync, name, note),
         SyncEvent::Failed(host, id, reason) => {

@@ -24,7 +24,9 @@ pub struct HostSync {
     pub restarts: BTreeSet<(HostId, u64)>,
     /// Id of the session whose log has every confirmed commit, by database. Removed when the server commits alone.
     pub complete_logs: BTreeMap<String, u64>,
-    /// When each [interrupted](SyncNote::Interrupted) server stopped. A later copy has all its commits.
+    /// The server of the last session of each database. Its data directory stays known after a rename, a move or `down`.
+    pub last_servers: BTreeMap<String, Database>,
+    /// When each service that is between sessions stopped. A later copy has all its commits.
     pub stopped: BTreeMap<String, WallSeconds>,
     /// What became of the log of each database at its last takeover by this host.
     pub replays: BTreeMap<String, Replay>,

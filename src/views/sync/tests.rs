@@ -9,6 +9,7 @@ use crate::{standbys, whatif};
 use muster_api::{Protect, ProtectSync, Verdict};
 use muster_logic::testing::{Cluster, app, host, mounting, revision, standby_copy, volume};
 use muster_logic::volumes::protection::{Proposal, Survey};
+use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_model::{
     CopyLog, Database, Held, Hold, HostStandbys, Moment, Mount, Replay, StandbyRules, SyncNote,
     SyncSession, SyncStage, Takeover, WallSeconds,
@@ -183,6 +184,49 @@ fn prediction_promises_every_commit_only_in_sync() {
     let stall = predict(&cluster, "name2").unwrap();
     assert!(stall.recovers() && stall.summary.ends_with("commits of `shop/db` stall briefly"));
     assert_eq!(predict(&cluster, "name3").unwrap().impacts, []);
+}
+
+/// Returns the database that keeps the copy on host 2 from taking over by itself.
+fn gap(cluster: &Cluster) -> Option<String> {
+    cluster.look(|view| {
+        let revision = view.state.winner(&app()).unwrap();
+        let group = groups(revision).remove(0);
+        database_ahead_of(view, (revision, &group), group.copy_on(view, &host(2)).unwrap())
+    })
+}
+
+/// Returns the report of a host on which `shop/old` has had a session.
+fn after_rename() -> HostStandbys {
+    let (container, image, role, owner, path) = Default::default();
+    let server = Database { container, image, role, owner, volume: "shop_data".to_owned(), path };
+    let mut report = writer();
+    report.sync.last_servers.insert("shop/old".to_owned(), server);
+    report
+}
+
+#[test]
+fn unexamined_service_with_a_known_data_directory_blocks_failover() {
+    let (mut cluster, mut report) = (cluster("/data", SYNC), after_rename());
+    assert_eq!(gap(&cluster), None, "the data has never had a server");
+    cluster.report_standbys(1, &report);
+    assert_eq!(gap(&cluster).as_deref(), Some(DB));
+    report.sync.stopped.insert(DB.to_owned(), WallSeconds(99));
+    cluster.report_standbys(1, &report);
+    assert_eq!(gap(&cluster), None, "the copy is from after its stop");
+    report.sync.stopped.clear();
+    report.sync.notes.insert(DB.to_owned(), SyncNote::NotPostgres);
+    cluster.report_standbys(1, &report);
+    assert_eq!(gap(&cluster), None);
+}
+
+#[test]
+fn database_of_another_app_on_the_same_data_blocks_failover() {
+    let (mut cluster, mut report) = (cluster("/data", SYNC), after_rename());
+    report.sync.notes.insert(DB.to_owned(), SyncNote::NotPostgres);
+    cluster.report_standbys(1, &report);
+    assert_eq!(gap(&cluster), None);
+    cluster.planned_for("blog", cluster.current(), |_| {});
+    assert_eq!(gap(&cluster).as_deref(), Some("shop_data"));
 }
 
 /// Plans a takeover by host 2 at [`NOW`], with a copy that is 30 s old.

@@ -231,7 +231,7 @@ impl World {
             self.hosts[host].core().may_release(DATABASE) || bug == Some(Bug::IgnoresTakeovers);
         let may_release = may_release && !self.lacks_database(host);
         if stage == SyncStage::Ended && may_release && self.postgres.servers.contains_key(&host) {
-            self.report_sync(host, SyncEvent::Alone(DATABASE.to_owned()));
+            self.report_sync(host, SyncEvent::Asynchronous(DATABASE.to_owned()));
         }
         let server = self.postgres.servers.get_mut(&host);
         let link = server.as_ref().and_then(|it| it.link.as_ref()).filter(|it| it.session == id);
@@ -342,7 +342,7 @@ impl World {
             if self.lacks_database(host) {
                 return Err(Failure::waiting("its data is missing".to_owned()));
             }
-            self.report_sync(host, SyncEvent::Alone(DATABASE.to_owned()));
+            self.report_sync(host, SyncEvent::Asynchronous(DATABASE.to_owned()));
         }
         Ok(())
     }

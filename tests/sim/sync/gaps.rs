@@ -4,10 +4,10 @@
 use muster_logic::core::SyncEvent;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::standby::sync::{Recovery, SyncState};
-use muster_model::{DataLoss, MOVE_COMMAND};
+use muster_model::{DataLoss, Intent, MOVE_COMMAND};
 
 use super::{END_PERIOD, RULES, SYNC_TIMEOUT, app, await_takeover, heal, setup, state_on};
-use crate::simulator::apps::shop_name;
+use crate::simulator::apps::{removed, shop_name};
 use crate::simulator::run::Run;
 use crate::simulator::world::World;
 use crate::standby::VOLUME;
@@ -18,6 +18,7 @@ enum Change {
     RestartAgent,
     RestartStandbyAgent,
     Update,
+    DownAndUp,
     Move,
 }
 
@@ -57,8 +58,8 @@ fn lose_disk_for_a_while(run: &mut Run, host: usize) {
 }
 
 fn fail_after_each_change(run: &mut Run, mut hosts: (usize, usize), fail: fn(&mut Run, usize)) {
-    use Change::{Move, RestartAgent, RestartStandbyAgent, Update};
-    for change in [RestartAgent, RestartStandbyAgent, Update, Move] {
+    use Change::{DownAndUp, Move, RestartAgent, RestartStandbyAgent, Update};
+    for change in [RestartAgent, RestartStandbyAgent, Update, DownAndUp, Move] {
         let host = end_session(run, change, hosts);
         run.wait_millis(0, 6_000);
         fail(run, host);
@@ -81,6 +82,13 @@ fn end_session(run: &mut Run, change: Change, (writer, standby): (usize, usize))
             run.world.report_sync(standby, SyncEvent::Leaving(from, session));
         }
         Change::Update => _ = run.world.submit(writer, app(RULES, "2"), "up"),
+        Change::DownAndUp => {
+            run.world.submit(writer, removed(Intent::Remove), "down");
+            let is_gone = |world: &World| world.containers_on(writer, "db").is_empty();
+            run.expect_within(SYNC_TIMEOUT, "the database is still there", is_gone);
+            run.world.run_for(END_PERIOD);
+            run.world.submit(writer, app(RULES, "2"), "up");
+        }
         Change::Move => {
             let state = run.world.hosts[writer].core().state();
             let current = state.winner(&shop_name()).expect("it runs").clone();

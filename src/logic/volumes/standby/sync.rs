@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sync_gaps::outlasts_its_disk;
+use super::sync_gaps::{has_complete_log, mounts_unprotected_database};
 use super::{Group, keepers, local_groups};
 use crate::view::ClusterView;
 use muster_model::{
@@ -49,6 +49,8 @@ pub struct Candidate {
     pub image: String,
     /// The service's mounts of copied data.
     pub mounts: Vec<CopiedMount>,
+    /// Whether the service mounts the data directory of a database that has no session, and may be its server.
+    pub expects_server: bool,
     /// The hosts that could receive the database's log, best first, or why there are none.
     pub standbys: Result<Vec<HostId>, SyncNote>,
 }
@@ -101,7 +103,7 @@ pub fn states(
         }
         let has_every_commit = |standby: &&HostId| {
             let copy = group.copy_on(view, standby).filter(|copy| copy.from == *host);
-            copy.is_some_and(|copy| outlasts_its_disk(view, copy, &name))
+            copy.is_some_and(|copy| in_sync(view, standby, copy).contains(&name))
         };
         if let Some(standby) = view.hosts.keys().copied().find(has_every_commit) {
             return Some(SyncState::InSync(standby.clone()));
@@ -122,7 +124,7 @@ pub fn in_sync(view: &ClusterView<'_>, host: &HostId, copy: &StandbyCopy) -> BTr
     let logs = copy.logs.iter().filter(|(name, log)| {
         let others = view.state.standbys().map(|(_, report)| &report.sync.ledger);
         let is_waited_for = source.ledger.is_in_sync(&copy.from, (name, log.session), others);
-        (is_waited_for || outlasts_its_disk(view, copy, name))
+        (is_waited_for || has_complete_log(view, copy, name))
             && failure(view, host, (&copy.from, log.session)).is_none()
     });
     logs.map(|(name, _)| name.clone()).collect()
@@ -169,13 +171,18 @@ pub fn candidates(
                     && matches!(it.state, ContainerState::Running | ContainerState::Paused)
             });
             let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
+            let name = database_name(&group.app, service);
+            let note = report(view, view.me).and_then(|own| own.notes.get(&name));
+            let mounts = copied_mounts((revision, &group), service, deployment);
             let candidate = Candidate {
                 run: running.map(|it| (it.id.clone(), it.started)),
                 image: deployment.container.exact_image(platform),
-                mounts: copied_mounts((revision, &group), service, deployment),
+                expects_server: note != Some(&SyncNote::NotPostgres)
+                    && mounts_unprotected_database(view, view.me, &mounts),
+                mounts,
                 standbys: standbys.clone(),
             };
-            all.insert(database_name(&group.app, service), candidate);
+            all.insert(name, candidate);
         }
     }
     all
@@ -314,7 +321,7 @@ fn standbys(
     Ok(hosts.into_iter().cloned().collect())
 }
 
-fn copied_mounts(
+pub(super) fn copied_mounts(
     (revision, group): (&Revision, &Group),
     service: &ServiceName,
     deployment: &Deployment,

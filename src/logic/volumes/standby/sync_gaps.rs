@@ -2,43 +2,84 @@
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
 //! until the next session has a copy. If its host or disk fails in that gap, failover is manual.
+//!
+//! A gap belongs to the data directory: any service that mounts it counts as its server until the host reports otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Group;
-use super::sync::{Candidate, report, services};
+use super::sync::{Candidate, CopiedMount, copied_mounts, report, services};
+use super::{Group, groups};
 use crate::view::ClusterView;
 use muster_model::{
-    HostId, HostSync, Liveness, Revision, StandbyCopy, SyncNote, SyncStage, WallSeconds,
-    database_name, is_within,
+    Database, HostId, HostSync, Liveness, Revision, StandbyCopy, SyncNote, SyncSession, SyncStage,
+    WallSeconds, clean_path, database_name, is_within,
 };
 
-/// Returns a database whose commits a copy may lack, although its standby has not failed.
+/// Returns a database whose commits a copy may lack, although its standby has not failed. For a database of another app,
+/// whose services this app's members must not see, it returns the name of the shared data.
 pub fn database_ahead_of(
     view: &ClusterView<'_>,
     (revision, group): (&Revision, &Group),
     copy: &StandbyCopy,
 ) -> Option<String> {
-    let source = report(view, &copy.from);
-    let mut names = services(revision, group).map(|(name, _)| database_name(&group.app, name));
-    names.find(|name| {
-        let session = source.and_then(|it| it.ledger.sessions.get(name));
-        let log = copy.logs.get(name);
-        if let Some(session) = session.filter(|it| it.stage == SyncStage::Waiting) {
-            return log.is_none_or(|log| log.session != session.id);
-        }
-        if was_stopped(view, (&copy.from, name), copy.at) || outlasts_its_disk(view, copy, name) {
-            return false;
-        }
-        match source.and_then(|it| it.notes.get(name)) {
-            Some(note) => matches!(note, SyncNote::Interrupted(_)),
-            None => is_database(view, name),
-        }
+    let is_behind = |(name, session): (&String, &SyncSession)| {
+        group.contains(&session.database.volume)
+            && copy.logs.get(name).is_none_or(|log| log.session != session.id)
+    };
+    service_ahead_of(view, (revision, group), copy).or_else(|| {
+        let is_ahead = waiting_sessions(view, &copy.from).any(is_behind)
+            || is_other_app_ahead(view, group, copy);
+        is_ahead.then(|| group.name().to_owned())
     })
 }
 
+fn is_other_app_ahead(view: &ClusterView<'_>, group: &Group, copy: &StandbyCopy) -> bool {
+    let shares_data = |other: &Group| other.volumes.keys().any(|name| group.contains(name));
+    let plans = view
+        .plans
+        .values()
+        .filter(|plan| plan.app != group.app && plan.pins.keys().any(|name| group.contains(name)));
+    plans.filter_map(|plan| view.state.winner(&plan.app)).any(|revision| {
+        let mut shared = groups(revision).into_iter().filter(shares_data);
+        shared.any(|other| service_ahead_of(view, (revision, &other), copy).is_some())
+    })
+}
+
+fn service_ahead_of(
+    view: &ClusterView<'_>,
+    (revision, group): (&Revision, &Group),
+    copy: &StandbyCopy,
+) -> Option<String> {
+    let (host, source) = (&copy.from, report(view, &copy.from));
+    services(revision, group).find_map(|(service, deployment)| {
+        let name = database_name(&group.app, service);
+        let session = waiting_sessions(view, host).find(|(known, _)| **known == name);
+        let is_ahead = match (session, source.and_then(|it| it.notes.get(&name))) {
+            (Some((_, session)), _) => {
+                copy.logs.get(&name).is_none_or(|log| log.session != session.id)
+            }
+            _ if was_stopped(view, (host, &name), copy.at) => false,
+            _ if has_complete_log(view, copy, &name) => false,
+            (None, Some(note)) => matches!(note, SyncNote::Interrupted(_)),
+            (None, None) => {
+                let mounts = copied_mounts((revision, group), service, deployment);
+                mounts_unprotected_database(view, host, &mounts)
+            }
+        };
+        is_ahead.then_some(name)
+    })
+}
+
+fn waiting_sessions<'a>(
+    view: &ClusterView<'a>,
+    host: &HostId,
+) -> impl Iterator<Item = (&'a String, &'a SyncSession)> + use<'a> {
+    let all = report(view, host).into_iter().flat_map(|it| &it.ledger.sessions);
+    all.filter(|(_, session)| session.stage == SyncStage::Waiting)
+}
+
 /// Returns true if a database's data is missing, and the log of a copy has all its commits although the session is over.
-pub(super) fn outlasts_its_disk(view: &ClusterView<'_>, copy: &StandbyCopy, name: &str) -> bool {
+pub(super) fn has_complete_log(view: &ClusterView<'_>, copy: &StandbyCopy, name: &str) -> bool {
     let (Some(log), Some(source)) = (copy.logs.get(name), view.state.standbys_of(&copy.from))
     else {
         return false;
@@ -56,38 +97,68 @@ pub fn was_stopped(view: &ClusterView<'_>, (host, name): (&HostId, &str), at: Wa
     report(view, host).and_then(|it| it.stopped.get(name)).is_some_and(|since| *since < at)
 }
 
-/// Returns true if any host has a session for a service, or is between two.
-pub(crate) fn is_database(view: &ClusterView<'_>, name: &str) -> bool {
-    view.state.standbys().any(|(_, report)| {
-        report.sync.ledger.sessions.contains_key(name)
-            || matches!(report.sync.notes.get(name), Some(SyncNote::Interrupted(_)))
+/// Returns true if the mounts contain a data directory that has had a session on any host, and has none on `host`.
+pub(crate) fn mounts_unprotected_database(
+    view: &ClusterView<'_>,
+    host: &HostId,
+    mounts: &[CopiedMount],
+) -> bool {
+    let mut known = view.state.standbys().flat_map(|(_, it)| it.sync.last_servers.values());
+    known.any(|server| {
+        is_mounted(server, mounts)
+            && waiting_sessions(view, host)
+                .all(|(_, it)| directory(&it.database) != directory(server))
     })
 }
 
-/// Notes which databases have come from another host and which are stopped, and drops what is no longer of use.
-/// `starting` names the services whose container may be about to run.
-pub(crate) fn update_report(
+fn directory(server: &Database) -> String {
+    clean_path(&format!("{}/{}", server.volume, server.path))
+}
+
+fn is_mounted(server: &Database, mounts: &[CopiedMount]) -> bool {
+    let mut sources = mounts.iter().map(|it| clean_path(&format!("{}/{}", it.volume, it.path)));
+    sources.any(|source| is_within(&directory(server), &source))
+}
+
+/// Notes which databases are between sessions and which are stopped, and drops what is no longer of use. `active` names
+/// the services whose container runs or is about to run.
+pub(crate) fn track_gaps(
     view: &ClusterView<'_>,
     own: &mut HostSync,
-    (wanted, starting): (&BTreeMap<String, Candidate>, &BTreeSet<String>),
+    (wanted, active): (&BTreeMap<String, Candidate>, &BTreeSet<String>),
     now: WallSeconds,
 ) {
-    // The new host of a database may fail before it has reported anything.
-    let has_moved = view.state.standbys_of(view.me).is_some_and(|it| !it.fallbacks.is_empty());
-    own.notes.retain(|name, note| {
-        wanted.contains_key(name) || has_moved && matches!(note, SyncNote::Interrupted(_))
-    });
+    own.notes.retain(|name, _| wanted.contains_key(name));
     own.complete_logs.retain(|name, _| wanted.contains_key(name));
+    own.last_servers.retain(|_, server| exists(view, &server.volume));
     let mut stopped = BTreeMap::new();
     for (name, candidate) in wanted {
-        if !own.ledger.sessions.contains_key(name) && is_database(view, name) {
-            let arrived = || SyncNote::Interrupted("it has just come to this host".to_owned());
-            own.notes.entry(name.clone()).or_insert_with(arrived);
+        // After a rename, the old container may still run.
+        let is_active = active.contains(name)
+            || own.last_servers.iter().any(|(old, server)| {
+                !wanted.contains_key(old)
+                    && active.contains(old)
+                    && is_mounted(server, &candidate.mounts)
+            });
+        let has_served =
+            view.state.standbys().any(|(_, it)| it.sync.last_servers.contains_key(name));
+        if candidate.expects_server
+            && (is_active || has_served)
+            && !own.ledger.sessions.contains_key(name)
+        {
+            let starting = || SyncNote::Interrupted("the server is not ready".to_owned());
+            own.notes.entry(name.clone()).or_insert_with(starting);
         }
-        let is_stopped = candidate.run.is_none() && !starting.contains(name);
-        if is_stopped && matches!(own.notes.get(name), Some(SyncNote::Interrupted(_))) {
+        if !is_active && matches!(own.notes.get(name), None | Some(SyncNote::Interrupted(_))) {
             stopped.insert(name.clone(), own.stopped.get(name).copied().unwrap_or(now));
         }
     }
     own.stopped = stopped;
+}
+
+/// Returns true if an app uses a volume, or a host has a copy of it.
+fn exists(view: &ClusterView<'_>, volume: &str) -> bool {
+    let mut copies = view.state.standbys().flat_map(|(_, report)| report.copies_and_fallbacks());
+    view.plans.values().any(|plan| plan.pins.contains_key(volume))
+        || copies.any(|(_, copy)| copy.volumes.contains(volume))
 }

@@ -52,7 +52,7 @@ impl Setup {
     };
     pub(super) const TWO_HOSTS: Self = Self { n_hosts: 2, ..Self::THREE_HOSTS };
 
-    fn compose_file(&self) -> String {
+    pub(super) fn compose_file(&self) -> String {
         let Self { version, keys, environment, rules, .. } = self;
         let target = if *version < 18 { "/var/lib/postgresql/data" } else { "/var/lib/postgresql" };
         let (mount, files) = match self.has_files {

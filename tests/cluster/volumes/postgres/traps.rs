@@ -123,6 +123,28 @@ fn missing_disk_is_awaited_only_if_it_has_commits_that_no_log_has() {
 }
 
 #[test]
+fn renamed_service_is_awaited_until_it_is_in_sync() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    let Session { writer, .. } = db.await_in_sync();
+    // muster looks for the server in `PGDATA`, so no session begins.
+    let keys =
+        "entrypoint: [env, PGDATA=/var/lib/postgresql/data, docker-entrypoint.sh, postgres],";
+    let hidden = Setup { keys, environment: "PGDATA: /tmp,", ..Setup::THREE_HOSTS };
+    let renamed = hidden.compose_file().replace("  db:", "  renamed:");
+    db.up(&writer, "shop", &renamed, &[]);
+    db.await_commits();
+    db.cut_power(&writer);
+    wait_for("the database waits, and `ps` says why", LONG_TIMEOUT, || {
+        let list = db.shell(&db.running_hosts()[0], &db.folder, "MUSTER ps --json").stdout;
+        list.contains("may lack the last commits of `shop/renamed`")
+    });
+
+    db.power_on(&writer);
+    db.up(&writer, "shop", &Setup::THREE_HOSTS.compose_file(), &[]);
+    db.assert_survives_power_cut();
+}
+
+#[test]
 fn volume_commits_under_plain_docker_and_from_a_backup() {
     let db = Database::start(Setup::TWO_HOSTS);
     db.set_up_backups();

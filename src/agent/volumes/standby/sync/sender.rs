@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::relay::{self, End};
 use super::server::{Container, ScriptError};
-use super::shared::{POLL_INTERVAL, STAGE_INTERVAL, lock, record_alone, report, until};
+use super::shared::{POLL_INTERVAL, STAGE_INTERVAL, lock, record_asynchronous, report, until};
 use crate::cluster::Cluster;
 use muster_logic::core::{Core, SyncEvent};
 use muster_logic::volumes::standby::sync::{Candidate, candidates};
@@ -84,7 +84,9 @@ async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: b
     };
     let examined = match described {
         Ok(server) => examine(&container, server, candidate).await,
-        Err(ScriptError::NoServer) if is_other || !is_new => Err(SyncNote::NotPostgres),
+        Err(ScriptError::NoServer) if is_other || !is_new && !candidate.expects_server => {
+            Err(SyncNote::NotPostgres)
+        }
         // It is not known yet whether the container runs PostgreSQL.
         Err(ScriptError::NoServer | ScriptError::NotRun(_)) if is_new => return true,
         Err(error) => Err(error.into()),
@@ -281,11 +283,11 @@ async fn finish(cluster: &Cluster, name: &str, session: &SyncSession, note: Sync
     // Do not release commits on a server that is stopping: the standby's log would no longer be complete.
     let is_stopping = async || {
         cluster.has_lost(&volume).await
-            || matches!(note, SyncNote::Interrupted(_)) && !container.is_serving().await
+            || matches!(note, SyncNote::Interrupted(_)) && container.probe().await.is_err()
     };
     while !(core.query(may_release.clone()).await == Ok(true)
         && !is_stopping().await
-        && record_alone(core, name.to_owned()).await.is_ok()
+        && record_asynchronous(core, name.to_owned()).await.is_ok()
         && container.run(server::release(id)).await.is_ok()
         || cluster.engine.containers().await.is_ok_and(is_gone))
     {

@@ -67,9 +67,12 @@ impl Container<'_> {
         Ok(Server::parse(&self.run(server::describe()).await?))
     }
 
-    /// Returns true if the server is ready, even if it has no connection to spare.
-    pub(super) async fn is_serving(&self) -> bool {
-        matches!(self.describe().await, Ok(_) | Err(ScriptError::Failed(_)))
+    /// Succeeds if the server is ready, even if it has no connection to spare.
+    pub(super) async fn probe(&self) -> Result<(), ScriptError> {
+        match self.describe().await {
+            Ok(_) | Err(ScriptError::Failed(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Replaces the note about a failed check if the server has stopped meanwhile, which would fail any check.
@@ -77,10 +80,7 @@ impl Container<'_> {
         if matches!(note, SyncNote::NotPostgres | SyncNote::Interrupted(_)) {
             return note;
         }
-        match self.describe().await {
-            Ok(_) | Err(ScriptError::Failed(_)) => note,
-            Err(error) => error.into(),
-        }
+        self.probe().await.map_or_else(SyncNote::from, |()| note)
     }
 
     /// Returns the output of a script.

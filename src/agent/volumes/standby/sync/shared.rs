@@ -106,12 +106,11 @@ pub(crate) async fn check_start(core: &CoreHandle, replica: &ReplicaId) -> Resul
 /// # Errors
 ///
 /// If that cannot be stored.
-pub(crate) async fn record_alone(core: &CoreHandle, name: String) -> Result<(), String> {
-    let key = name.clone();
-    let has_log =
-        move |core: &Core| core.sync().is_some_and(|it| it.complete_logs.contains_key(&key));
-    match core.query(has_log).await.map_err(|error| error.message)? {
-        true => report(core, SyncEvent::Alone(name)).await,
+pub(crate) async fn record_asynchronous(core: &CoreHandle, name: String) -> Result<(), String> {
+    let (key, now) = (name.clone(), core.now().wall);
+    let is_needed = move |core: &Core| core.must_record_asynchronous(&key, now);
+    match core.query(is_needed).await.map_err(|error| error.message)? {
+        true => report(core, SyncEvent::Asynchronous(name)).await,
         false => Ok(()),
     }
 }
