@@ -1,21 +1,63 @@
 //! Takes data back from the host that it has just moved to, with the files that the move has left here.
 
+use std::time::Duration;
+
 use crate::host::{Content, Host, Place, request};
+use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::standby::work::lost_copy;
-use muster_model::{AppName, Failure, WallSeconds, is_path_name};
+use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
 
-/// Makes the old files the volumes again. `since` is the time of the fallback.
+/// Stops offering the fallbacks of which somebody has emptied a volume or folder.
+pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
+    let read = |core: &Core| Some(core.state().standbys_of(core.me())?.fallbacks.clone());
+    for (name, fallback) in host.query(read).await?.unwrap_or_default() {
+        for volume in &fallback.volumes {
+            // Another step may be renaming the files, so only a check under the lock counts.
+            if is_emptied(host, volume, &fallback).await?
+                && let Ok(_lock) = host.lock(volume, Duration::ZERO).await
+                && is_emptied(host, volume, &fallback).await?
+            {
+                tracing::warn!(volume, "the files from before the move are gone");
+                host.report(StandbyEvent::FallbackEmptied(name.clone())).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if a volume or folder had files when it moved, and its disk no longer has any.
+async fn is_emptied(host: &impl Host, name: &str, fallback: &StandbyCopy) -> Result<bool, Failure> {
+    if fallback.empty.contains(name) {
+        return Ok(false);
+    }
+    let aside = last_moved(host, name).await?.filter(|old| old.at >= fallback.at);
+    for place in aside.map(|old| old.name()).into_iter().chain([name.to_owned()]) {
+        if host.exists(&place).await?
+            && host.content(Place::Volume(&place)).await? == Content::Files
+        {
+            return Ok(false);
+        }
+    }
+    Ok(!host.lacks_disk(name).await?)
+}
+
+/// Makes the old files the volumes again.
 pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    since: WallSeconds,
+    fallback: &StandbyCopy,
 ) -> Result<(), Failure> {
+    for name in promotion.volumes.values().map(|spec| &spec.name) {
+        if is_emptied(host, name, fallback).await? {
+            return Err(lost_copy(name));
+        }
+    }
     for (key, spec) in &promotion.volumes {
         let name = &spec.name;
-        if let Some(old) = last_moved(host, name).await?.filter(|old| old.at >= since) {
+        if let Some(old) = last_moved(host, name).await?.filter(|old| old.at >= fallback.at) {
             let old = old.name();
             let is_due = match host.content(Place::Volume(&old)).await? {
                 Content::Files => true,

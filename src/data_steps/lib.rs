@@ -4,7 +4,7 @@
 //! implements that trait with Docker and real disks. The simulator implements it in memory, and interleaves other events
 //! and crashes between any two calls.
 
-mod fallback;
+pub mod fallback;
 mod host;
 pub mod incoming;
 pub mod legacy;

@@ -1,5 +1,6 @@
 //! The steps of a move. [`muster_logic::volumes::moves`] decides which one is due.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::host::{Content, Host, Place, request};
@@ -46,7 +47,8 @@ pub async fn run(host: &impl Host, task: &Task) -> Result<(), Failure> {
 async fn take<H: Host>(host: &H, task: &Task, locks: &mut Vec<H::Lock>) -> Result<(), Failure> {
     let Task { step, set } = task;
     if *step == Step::Stop {
-        return await_release(host, task).await;
+        await_release(host, task).await?;
+        return note_empty_items(host, set).await;
     }
     let volumes = volumes(set);
     for volume in &volumes[locks.len()..] {
@@ -111,6 +113,21 @@ async fn await_release(host: &impl Host, task: &Task) -> Result<(), Failure> {
             return Err(format!("container `{user}` is still using `{name}`").into());
         }
         host.sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Records which items have no files, so that they are not mistaken for old files that somebody has deleted.
+async fn note_empty_items(host: &impl Host, set: &SetMove) -> Result<(), Failure> {
+    let mut empty = BTreeSet::new();
+    for name in set.names() {
+        // The final sync reports data that cannot be read.
+        if host.content(Place::Volume(name)).await.is_ok_and(|found| found != Content::Files) {
+            empty.insert(name.clone());
+        }
+    }
+    if empty != set.empty {
+        host.report(StandbyEvent::FoundEmpty(set.id, empty)).await?;
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub async fn complete(
     // A plan that this host has made but cannot store would be lost in a crash.
     host.commit(Event::Timer).await?;
     match report.fallbacks.get(&promotion.copy).filter(|old| old.number + 1 == promotion.number) {
-        Some(old) => fallback::install(host, app, promotion, old.at).await?,
+        Some(old) => fallback::install(host, app, promotion, old).await?,
         None => install(host, app, promotion, &report).await?,
     }
     // To other hosts, a takeover that is done without its volume means that the volume was removed.

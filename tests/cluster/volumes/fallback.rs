@@ -54,17 +54,32 @@ fn old_host_takes_over_with_the_files_from_before_the_move() {
     assert!(cluster.containers("h2", "notes").is_empty());
 }
 
-#[test]
-fn old_files_do_not_take_over_once_a_part_is_deleted() {
+/// Repeats a command on `h1` until it succeeds, and asserts that the old files cannot take over afterwards.
+fn assert_no_failover_after(command: &str) {
     let cluster = move_without_a_copy();
     let sh = |line: &str| cluster.shell("h1", Path::new("/srv/notes"), line);
-    wait_for("an old folder is deleted", LONG_TIMEOUT, || {
-        sh("test -d full.old-* && MUSTER volume rm --yes --host h1 $PWD/full.old-*").code == 0
-    });
+    wait_for("old files are deleted", LONG_TIMEOUT, || sh(command).code == 0);
     cluster.control(&["kill", "h2"]);
     wait_for("a failover is refused", LONG_TIMEOUT, || {
         let output = sh("MUSTER volume failover --yes notes_data");
         assert_ne!(output.code, 0, "{output:?}");
         output.stderr.contains("no live host has a complete copy")
     });
+}
+
+#[test]
+fn old_files_do_not_take_over_once_a_part_is_deleted() {
+    assert_no_failover_after(
+        "test -d full.old-* && MUSTER volume rm --yes --host h1 $PWD/full.old-*",
+    );
+}
+
+#[test]
+fn old_files_do_not_take_over_once_a_volume_is_emptied() {
+    assert_no_failover_after("rm /var/lib/docker/volumes/notes_data/_data/log");
+}
+
+#[test]
+fn old_files_do_not_take_over_once_a_folder_is_emptied() {
+    assert_no_failover_after("find full.old-* -name log -delete -print | grep log");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_data_steps::{Host, incoming, legacy, moves, retire, takeover};
+use muster_data_steps::{Host, fallback, incoming, legacy, moves, retire, takeover};
 use muster_docker::CreateVolume;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, OperationId, RunReplica};
@@ -107,6 +107,7 @@ impl World {
         let view = core.view();
         let Work { orders, unneeded, orphaned, former, takeovers } = work(&view, self.wall(host));
         let cancelled = handover::cancelled(&view);
+        let n_fallbacks = view.state.standbys_of(view.me).map_or(0, |own| own.fallbacks.len());
         let reported =
             view.state.standbys_of(view.me).into_iter().flat_map(|own| own.copies.keys());
         let is_deleted = |name: &&String| {
@@ -116,8 +117,10 @@ impl World {
         for name in Vec::from_iter(reported.filter(is_deleted).cloned()) {
             _ = self.commit(host, Event::Standby(Box::new(StandbyEvent::Removed(name))));
         }
-        if cancelled.len() + takeovers.len() + orphaned.len() + unneeded.len() + former.len() > 0 {
+        let n_copies = n_fallbacks + orphaned.len() + unneeded.len();
+        if n_copies + cancelled.len() + takeovers.len() + former.len() > 0 {
             self.spawn(host, "standby".to_owned(), async move |agent| {
+                _ = fallback::withdraw_emptied(&agent).await;
                 for name in cancelled {
                     _ = legacy::cancel_move(&agent, &name).await;
                 }

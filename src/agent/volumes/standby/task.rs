@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
-use muster_data_steps::{Host, retire, takeover};
+use muster_data_steps::{Host, fallback, retire, takeover};
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::work::{Order, Work, work};
 use muster_model::{HostId, PullPolicy, StandbyCopy};
@@ -79,17 +79,24 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let is_idle =
             |name: &String| schedules.get(name).is_none_or(|schedule| !schedule.is_running);
         let now = cluster.core.now().wall;
-        let read = move |core: &Core| (work(&core.view(), now), reported(core));
-        let Ok((found, reported)) = cluster.core.query(read).await else { return };
+        let read =
+            move |core: &Core| (work(&core.view(), now), reported(core), has_fallbacks(core));
+        let Ok((found, reported, has_fallbacks)) = cluster.core.query(read).await else { return };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
         let names: BTreeSet<_> = reported.keys().chain(locations.keys()).cloned().collect();
-        has_work =
-            !(names.is_empty() && orders.is_empty() && former.is_empty() && takeovers.is_empty());
+        has_work = has_fallbacks
+            || !(names.is_empty()
+                && orders.is_empty()
+                && former.is_empty()
+                && takeovers.is_empty());
         for name in names.iter().filter(|name| is_idle(name)) {
             if let Err(reason) = cluster.verify_copy(name, reported.get(name), &mut locations).await
             {
                 log(&reason);
             }
+        }
+        if has_fallbacks && let Err(failure) = fallback::withdraw_emptied(&host).await {
+            log(&failure.reason);
         }
         for (app, promotion) in takeovers.iter().filter(|(_, promotion)| is_idle(&promotion.copy)) {
             if let Err(failure) = takeover::complete(&host, app, promotion).await {
@@ -141,6 +148,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 fn reported(core: &Core) -> BTreeMap<String, StandbyCopy> {
     core.state().standbys_of(core.me()).map(|own| own.copies.clone()).unwrap_or_default()
+}
+
+fn has_fallbacks(core: &Core) -> bool {
+    core.state().standbys_of(core.me()).is_some_and(|own| !own.fallbacks.is_empty())
 }
 
 /// Returns true if a plan has made this host continue from a copy.

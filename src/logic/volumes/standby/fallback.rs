@@ -1,7 +1,7 @@
 //! Failover to the files that a move leaves behind. A move invalidates the existing standby copies, so until the new
 //! host has been copied, these files are the only fallback.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Group, groups};
 use crate::view::ClusterView;
@@ -22,11 +22,13 @@ pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String,
     let target = records::of(view, &set.to).and_then(|target| target.set(set.id));
     let Some(at) = target.and_then(|entry| entry.synced_at) else { return BTreeMap::new() };
     let describe = |group: Group| {
-        let (name, volumes) = (group.copy_name(), group.volumes.keys().cloned().collect());
+        let (name, volumes) =
+            (group.copy_name(), BTreeSet::from_iter(group.volumes.keys().cloned()));
         let copies = view.state.standbys().filter_map(|(_, report)| report.copies.get(&name));
         let size = copies.max_by_key(|copy| copy.at).map_or(0, |copy| copy.size);
         let number = group.last_takeover(view);
-        (name, StandbyCopy { size, ..StandbyCopy::new(volumes, set.to.clone(), at, number) })
+        let empty = &set.empty & &volumes;
+        (name, StandbyCopy { size, empty, ..StandbyCopy::new(volumes, set.to.clone(), at, number) })
     };
     moving_groups(view, set).into_iter().map(describe).collect()
 }
