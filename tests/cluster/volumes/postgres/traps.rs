@@ -131,7 +131,7 @@ fn renamed_service_is_awaited_until_it_is_in_sync() {
         "entrypoint: [env, PGDATA=/var/lib/postgresql/data, docker-entrypoint.sh, postgres],";
     let hidden = Setup { keys, environment: "PGDATA: /tmp,", ..Setup::THREE_HOSTS };
     let renamed = hidden.compose_file().replace("  db:", "  renamed:");
-    db.up(&writer, "shop", &renamed, &[]);
+    db.up(&writer, "shop", &renamed, &["--yes"]);
     db.await_commits();
     db.cut_power(&writer);
     wait_for("the database waits, and `ps` says why", LONG_TIMEOUT, || {
@@ -140,7 +140,7 @@ fn renamed_service_is_awaited_until_it_is_in_sync() {
     });
 
     db.power_on(&writer);
-    db.up(&writer, "shop", &Setup::THREE_HOSTS.compose_file(), &[]);
+    db.up(&writer, "shop", &Setup::THREE_HOSTS.compose_file(), &["--yes"]);
     db.assert_survives_power_cut();
 }
 
