@@ -77,9 +77,7 @@ impl Core {
         let view = self.view();
         own.complete_logs.contains_key(name)
             || own.notes.get(name) == Some(&SyncNote::NotPostgres)
-                && candidates(&view, &[], now).get(name).is_some_and(|candidate| {
-                    sync_gaps::mounts_unprotected_database(&view, view.me, &candidate.mounts)
-                })
+                && sync_gaps::expects_server(&view, &candidates(&view, &[], now), name)
     }
 
     /// Applies an event, records the sessions of other hosts, and completes the ends that those hosts have recorded.

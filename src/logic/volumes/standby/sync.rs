@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sync_gaps::{has_complete_log, mounts_unprotected_database};
+use super::sync_gaps::{expects_server, has_complete_log};
 use super::{Group, keepers, local_groups};
 use crate::view::ClusterView;
 use muster_model::{
@@ -49,7 +49,7 @@ pub struct Candidate {
     pub image: String,
     /// The service's mounts of copied data.
     pub mounts: Vec<CopiedMount>,
-    /// Whether the service mounts the data directory of a database that has no session, and may be its server.
+    /// Whether the service counts as a database even if no server runs in its container.
     pub expects_server: bool,
     /// The hosts that could receive the database's log, best first, or why there are none.
     pub standbys: Result<Vec<HostId>, SyncNote>,
@@ -171,19 +171,23 @@ pub fn candidates(
                     && matches!(it.state, ContainerState::Running | ContainerState::Paused)
             });
             let platform = view.hosts.get(view.me).map_or("", |host| &host.facts.platform);
-            let name = database_name(&group.app, service);
-            let note = report(view, view.me).and_then(|own| own.notes.get(&name));
-            let mounts = copied_mounts((revision, &group), service, deployment);
             let candidate = Candidate {
                 run: running.map(|it| (it.id.clone(), it.started)),
                 image: deployment.container.exact_image(platform),
-                expects_server: note != Some(&SyncNote::NotPostgres)
-                    && mounts_unprotected_database(view, view.me, &mounts),
-                mounts,
+                mounts: copied_mounts((revision, &group), service, deployment),
+                expects_server: false,
                 standbys: standbys.clone(),
             };
-            all.insert(name, candidate);
+            all.insert(database_name(&group.app, service), candidate);
         }
+    }
+    let is_expected = |name: &&String| {
+        report(view, view.me).and_then(|own| own.notes.get(*name)) != Some(&SyncNote::NotPostgres)
+            && expects_server(view, &all, name)
+    };
+    let expected = BTreeSet::from_iter(all.keys().filter(is_expected).cloned());
+    for (name, candidate) in &mut all {
+        candidate.expects_server = expected.contains(name);
     }
     all
 }

@@ -3,13 +3,14 @@
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
 //! until the next session has a copy. If its host or disk fails in that gap, failover is manual.
 //!
-//! A gap belongs to the data directory: any service that mounts it counts as its server until the host reports otherwise.
+//! A gap belongs to the data directory, so it survives a rename of the service, a move and `down`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::sync::{Candidate, CopiedMount, copied_mounts, report, services};
 use super::{Group, groups};
 use crate::view::ClusterView;
+use crate::volumes::running;
 use muster_model::{
     Database, HostId, HostSync, Liveness, Revision, StandbyCopy, SyncNote, SyncSession, SyncStage,
     WallSeconds, clean_path, database_name, is_within,
@@ -63,7 +64,7 @@ fn service_ahead_of(
             (None, Some(note)) => matches!(note, SyncNote::Interrupted(_)),
             (None, None) => {
                 let mounts = copied_mounts((revision, group), service, deployment);
-                mounts_unprotected_database(view, host, &mounts)
+                !unprotected(view, host, &mounts).is_empty()
             }
         };
         is_ahead.then_some(name)
@@ -97,17 +98,39 @@ pub fn was_stopped(view: &ClusterView<'_>, (host, name): (&HostId, &str), at: Wa
     report(view, host).and_then(|it| it.stopped.get(name)).is_some_and(|since| *since < at)
 }
 
-/// Returns true if the mounts contain a data directory that has had a session on any host, and has none on `host`.
-pub(crate) fn mounts_unprotected_database(
-    view: &ClusterView<'_>,
+/// Returns the last servers of the data directories in `mounts` that have no session on `host`.
+fn unprotected<'a>(
+    view: &ClusterView<'a>,
     host: &HostId,
     mounts: &[CopiedMount],
+) -> Vec<(&'a String, &'a Database)> {
+    let known = view.state.standbys().flat_map(|(_, it)| &it.sync.last_servers);
+    let is_protected = |server: &Database| {
+        waiting_sessions(view, host).any(|(_, it)| directory(&it.database) == directory(server))
+    };
+    known.filter(|(_, server)| is_mounted(server, mounts) && !is_protected(server)).collect()
+}
+
+/// Returns true if a service of this host mounts a data directory that has no session, and either was its last server
+/// or shares it with no other server. What its container runs at the moment proves nothing: an entrypoint can take hours.
+pub(crate) fn expects_server(
+    view: &ClusterView<'_>,
+    services: &BTreeMap<String, Candidate>,
+    name: &str,
 ) -> bool {
-    let mut known = view.state.standbys().flat_map(|(_, it)| it.sync.last_servers.values());
-    known.any(|server| {
-        is_mounted(server, mounts)
-            && waiting_sessions(view, host)
-                .all(|(_, it)| directory(&it.database) != directory(server))
+    let Some(own) = services.get(name) else { return false };
+    let is_server = |other: &String, last: &String| {
+        let note = report(view, view.me).and_then(|it| it.notes.get(other));
+        other == last || matches!(note, Some(SyncNote::Behind(_) | SyncNote::Declined(_)))
+    };
+    let has_other_server = |last: &String, server: &Database| {
+        let mut others = services.iter().filter(|(other, _)| *other != name);
+        others.any(|(other, it)| is_mounted(server, &it.mounts) && is_server(other, last))
+    };
+    let known = unprotected(view, view.me, &own.mounts);
+    known.iter().any(|(last, server)| {
+        let mut names = known.iter().filter(|(_, it)| directory(it) == directory(server));
+        *last == name || !names.any(|(last, _)| has_other_server(last, server))
     })
 }
 
@@ -130,7 +153,7 @@ pub(crate) fn track_gaps(
 ) {
     own.notes.retain(|name, _| wanted.contains_key(name));
     own.complete_logs.retain(|name, _| wanted.contains_key(name));
-    own.last_servers.retain(|_, server| exists(view, &server.volume));
+    own.last_servers.retain(|name, it| wanted.contains_key(name) || needs_sync(view, &it.volume));
     let mut stopped = BTreeMap::new();
     for (name, candidate) in wanted {
         // After a rename, the old container may still run.
@@ -156,9 +179,12 @@ pub(crate) fn track_gaps(
     own.stopped = stopped;
 }
 
-/// Returns true if an app uses a volume, or a host has a copy of it.
-fn exists(view: &ClusterView<'_>, volume: &str) -> bool {
-    let mut copies = view.state.standbys().flat_map(|(_, report)| report.copies_and_fallbacks());
-    view.plans.values().any(|plan| plan.pins.contains_key(volume))
-        || copies.any(|(_, copy)| copy.volumes.contains(volume))
+/// Returns true if a running app has `sync` for a volume. If no app runs with it, it counts while it has copies.
+fn needs_sync(view: &ClusterView<'_>, volume: &str) -> bool {
+    let users = Vec::from_iter(running(view).filter(|app| app.data_spec(volume).is_some()));
+    if users.is_empty() {
+        let mut copies = view.state.standbys().flat_map(|(_, it)| it.copies_and_fallbacks());
+        return copies.any(|(_, copy)| copy.volumes.contains(volume));
+    }
+    users.into_iter().flat_map(groups).any(|group| group.rules.sync && group.contains(volume))
 }

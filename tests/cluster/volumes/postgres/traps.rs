@@ -145,6 +145,29 @@ fn renamed_service_is_awaited_until_it_is_in_sync() {
 }
 
 #[test]
+fn server_with_a_slow_entrypoint_stays_a_database() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    db.load_everywhere(&["busybox:1"]);
+    let Session { writer, .. } = db.await_in_sync();
+    let keys = "entrypoint: [sh, -c, 'until test -e /go; do sleep 1; done; \
+                exec docker-entrypoint.sh postgres'],";
+    let browser = "services:\n  browser: { image: 'busybox:1', command: sleep 1d, \
+                   stop_signal: SIGKILL, volumes: ['data:/srv'] }";
+    let file = Setup { keys, ..Setup::THREE_HOSTS }.compose_file().replace("services:", browser);
+    db.up(&writer, "shop", &file, &["--detach"]);
+    wait_for("only the database is behind", LONG_TIMEOUT, || {
+        let list = db.shell(&writer, &db.folder, "MUSTER ps --json").stdout;
+        assert!(!list.contains("no service with that data is PostgreSQL"), "{list}");
+        list.contains("`shop/db` is behind: no PostgreSQL server runs in its container")
+            && !list.contains("`shop/browser` is behind")
+    });
+
+    db.docker_exec(&writer, "db", "touch /go");
+    db.await_in_sync();
+    db.assert_nothing_lost();
+}
+
+#[test]
 fn volume_commits_under_plain_docker_and_from_a_backup() {
     let db = Database::start(Setup::TWO_HOSTS);
     db.set_up_backups();

@@ -53,10 +53,9 @@ pub(super) async fn run(cluster: &Cluster, name: &str) {
         }
         if due.is_some_and(|due| due <= Instant::now()) && !cluster.sync.stopping.is_cancelled() {
             let began = Instant::now();
-            let retries =
-                attempt(cluster, name, &candidate, started.elapsed() < START_TIMEOUT).await;
+            attempt(cluster, name, &candidate, started.elapsed() < START_TIMEOUT).await;
             backoff = if began.elapsed() > BACKOFF_MAX { POLL_INTERVAL } else { backoff };
-            due = retries.then(|| Instant::now() + backoff);
+            due = candidate.run.is_some().then(|| Instant::now() + backoff);
             (tried, backoff) = (Some(candidate), BACKOFF_MAX.min(backoff * 3 / 2));
         }
         cluster.core.pause_or_poll(POLL_INTERVAL, due.is_some()).await;
@@ -68,9 +67,9 @@ async fn session(cluster: &Cluster, name: &str) -> Option<SyncSession> {
     cluster.core.query(move |core| core.sync()?.ledger.sessions.get(&name).cloned()).await.ok()?
 }
 
-/// Runs a session, or reports why there is none. Returns false if it is no use to try again with the same container.
-async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: bool) -> bool {
-    let Some((id, _)) = candidate.run.clone() else { return false };
+/// Runs a session, or reports why there is none. An entrypoint may start a server at any later time.
+async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: bool) {
+    let Some((id, _)) = candidate.run.clone() else { return };
     let mut container = Container { cluster, id, owner: None };
     let owner = retry(|| container.owner()).await;
     let is_other = matches!(owner, Ok(None));
@@ -84,11 +83,12 @@ async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: b
     };
     let examined = match described {
         Ok(server) => examine(&container, server, candidate).await,
-        Err(ScriptError::NoServer) if is_other || !is_new && !candidate.expects_server => {
+        Err(ScriptError::NoServer) if !candidate.expects_server && (is_other || !is_new) => {
             Err(SyncNote::NotPostgres)
         }
         // It is not known yet whether the container runs PostgreSQL.
-        Err(ScriptError::NoServer | ScriptError::NotRun(_)) if is_new => return true,
+        Err(ScriptError::NoServer | ScriptError::NotRun(_)) if is_new => return,
+        Err(ScriptError::NotRun(_)) if !candidate.expects_server => return,
         Err(error) => Err(error.into()),
     };
     let (event, server) = match examined {
@@ -105,8 +105,6 @@ async fn attempt(cluster: &Cluster, name: &str, candidate: &Candidate, is_new: b
     if let Some((server, session)) = server.zip(session(cluster, name).await) {
         replicate(&container, name, &session, &server).await;
     }
-    // An entrypoint may still create what marks a server.
-    is_new || !is_other
 }
 
 /// Returns the standby for a server, and what a session has to know about it.

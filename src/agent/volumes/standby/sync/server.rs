@@ -38,9 +38,10 @@ pub(super) enum ScriptError {
 impl From<ScriptError> for SyncNote {
     fn from(error: ScriptError) -> Self {
         match error {
-            ScriptError::NoServer | ScriptError::NotReady => {
-                Self::Interrupted("the server is not ready".to_owned())
+            ScriptError::NoServer => {
+                Self::Interrupted("no PostgreSQL server runs in its container".to_owned())
             }
+            ScriptError::NotReady => Self::Interrupted("the server is not ready".to_owned()),
             ScriptError::NotRun(reason) => Self::Interrupted(reason),
             ScriptError::Failed(reason) => {
                 Self::Declined(format!("a check in its container {reason}"))
