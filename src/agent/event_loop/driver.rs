@@ -27,6 +27,7 @@ use muster_logic::autoscale::hosts::{ProviderRequest, Reply};
 use muster_logic::core::{Core, Effect, Event};
 use muster_logic::host::operation::{Failure, Operation, OperationId};
 use muster_logic::state::quarantine::{self, Suspect, attempt};
+use muster_logic::state::unwritten::Unwritten;
 use muster_model::{HostId, NameTable, NetworkIntent, StoreWrite};
 use muster_monitoring::events::Reporter;
 use muster_monitoring::spans;
@@ -77,7 +78,8 @@ pub(crate) fn start(
     let (writable, disk) = watch::channel(true);
     supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
     let sink = Arc::new(EffectDispatcher { handlers, core: handle.clone(), writable });
-    let queue = EffectQueue::start(host, Arc::new(store), sink, &supervisor);
+    let unwritten = Unwritten::after_load(&host, core.state());
+    let queue = EffectQueue::start(host, unwritten, Arc::new(store), sink, &supervisor);
     let driver = Driver {
         core,
         has_panicked,

@@ -66,13 +66,14 @@ impl EffectQueue {
     /// Starts the task that writes the records of `host`.
     pub(crate) fn start(
         host: HostId,
+        unwritten: Unwritten,
         disk: Arc<impl Disk>,
         sink: Arc<dyn EffectSink>,
         supervisor: &Supervisor,
     ) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_SIZE);
         let n_waiting = Arc::new(AtomicUsize::new(0));
-        let gate = Arc::new(Gate { host, sink, unwritten: Mutex::default() });
+        let gate = Arc::new(Gate { host, sink, unwritten: Mutex::new(unwritten) });
         let writer = Writer {
             disk,
             gate: Arc::clone(&gate),
@@ -200,23 +201,25 @@ impl<D: Disk> Writer<D> {
             (writes, result)
         });
         let (writes, result) = write.await.map_err(|error| error.to_string())?;
+        self.gate.with(|unwritten| {
+            unwritten.add(&self.gate.host, &writes);
+            if result.is_ok() {
+                unwritten.clear();
+            }
+        });
         match &result {
             Ok(()) if self.is_failing => {
                 tracing::info!("the store is writable again");
                 self.is_failing = false;
-                self.gate.with(Unwritten::clear);
                 self.gate.sink.set_writable(true);
                 self.provider_requests.drain(..).for_each(|order| self.gate.pass(order));
             }
-            Ok(()) => {}
-            Err(error) => {
-                self.gate.with(|unwritten| unwritten.add(&self.gate.host, &writes));
-                if !self.is_failing {
-                    tracing::error!(error, "cannot write to the store; retrying every second");
-                    self.is_failing = true;
-                    self.gate.sink.set_writable(false);
-                }
+            Err(error) if !self.is_failing => {
+                tracing::error!(error, "cannot write to the store; retrying every second");
+                self.is_failing = true;
+                self.gate.sink.set_writable(false);
             }
+            Ok(()) | Err(_) => {}
         }
         result
     }
@@ -302,7 +305,13 @@ mod tests {
         let supervisor = Supervisor::new();
         let (done, seen) = mpsc::unbounded_channel();
         let sink = Arc::new(RecordingSink(done));
-        let queue = EffectQueue::start("me".into(), Arc::clone(disk), sink, &supervisor);
+        let queue = EffectQueue::start(
+            "me".into(),
+            Unwritten::default(),
+            Arc::clone(disk),
+            sink,
+            &supervisor,
+        );
         (queue, seen, supervisor)
     }
 

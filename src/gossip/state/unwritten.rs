@@ -1,59 +1,83 @@
 //! Decisions of this host that its disk has rejected. Other hosts do not receive them until they are written.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use super::is_republished;
+use super::{State, is_republished};
 use crate::message::{Delta, Message};
 use muster_model::{HostId, Record, RecordKey, StoreWrite};
 
-/// Records of this host that are not on its disk. Only their keys are stored, so no limit is necessary: the records
-/// themselves are in the state anyway, and other hosts request the latest version later.
+/// Records of this host that are not on its disk, and the versions that are. No limit is necessary: each key has at most
+/// two versions, and other hosts request the latest one later.
 #[derive(Debug, Clone, Default)]
 pub struct Unwritten {
-    records: BTreeSet<RecordKey>,
+    pending: BTreeMap<RecordKey, Record>,
+    /// Sent in place of pending records. A returning host may have no other way to learn of an earlier failover.
+    written: BTreeMap<RecordKey, Record>,
 }
 
 impl Unwritten {
-    /// Adds records that the disk of `me` rejected. Omits what a host reports about itself: it is written again after
+    /// Starts from the state that `me` has just loaded from its disk.
+    pub fn after_load(me: &HostId, state: &State) -> Self {
+        let own = state.by_owner().filter(|(owner, ..)| *owner == me).flat_map(|(.., all)| all);
+        let decisions = own.filter(|record| !is_republished(&record.key));
+        let written = decisions.map(|record| (record.key.clone(), record.clone())).collect();
+        Self { pending: BTreeMap::new(), written }
+    }
+
+    /// Adds records that `me` has tried to write. Omits what a host reports about itself: it is written again after
     /// each start, and others need it to know which replicas serve.
     pub fn add(&mut self, me: &HostId, writes: &[StoreWrite]) {
-        let decided = writes.iter().filter_map(|write| match write {
-            StoreWrite::Record(record) => {
-                (record.owner == *me && !is_republished(&record.key)).then_some(&record.key)
+        for write in writes {
+            match write {
+                StoreWrite::Record(record)
+                    if record.owner == *me && !is_republished(&record.key) =>
+                {
+                    self.pending.insert(record.key.clone(), record.clone());
+                }
+                StoreWrite::ForgetRecord { owner, key } if owner == me => {
+                    self.pending.remove(key);
+                    self.written.remove(key);
+                }
+                // A revision created here is on disk before the core knows it, and others are on the disks of other
+                // hosts.
+                StoreWrite::Revision(_)
+                | StoreWrite::Record(_)
+                | StoreWrite::ForgetRecord { .. }
+                | StoreWrite::ForgetRevision { .. }
+                | StoreWrite::Block(_)
+                | StoreWrite::ForgetBlock { .. }
+                | StoreWrite::Peer { .. }
+                | StoreWrite::ForgetPeer { .. } => {}
             }
-            // A revision created here is on disk before the core knows it, and others are on the disks of other hosts.
-            StoreWrite::Revision(_)
-            | StoreWrite::ForgetRecord { .. }
-            | StoreWrite::ForgetRevision { .. }
-            | StoreWrite::Block(_)
-            | StoreWrite::ForgetBlock { .. }
-            | StoreWrite::Peer { .. }
-            | StoreWrite::ForgetPeer { .. } => None,
-        });
-        self.records.extend(decided.cloned());
+        }
     }
 
-    /// Called when everything is on disk.
+    /// Called when everything that was added is on disk.
     pub fn clear(&mut self) {
-        self.records.clear();
+        self.written.extend(std::mem::take(&mut self.pending));
     }
 
-    /// Removes records that are not on disk from a message of `me`. Returns `None` if nothing is left.
+    /// Replaces the records in a message of `me` that are not on disk with the versions that are, or removes them.
+    /// Returns `None` if nothing is left.
     pub fn strip(&self, me: &HostId, mut message: Message) -> Option<Message> {
-        if self.records.is_empty() {
+        if self.pending.is_empty() {
             return Some(message);
         }
-        let is_written =
-            |record: &Record| record.owner != *me || !self.records.contains(&record.key);
+        let revert = |record: &mut Record| {
+            if record.owner != *me || !self.pending.contains_key(&record.key) {
+                return true;
+            }
+            self.written.get(&record.key).map(|written| record.clone_from(written)).is_some()
+        };
         match &mut message {
             Message::Delta(delta) => {
-                delta.records.retain(is_written);
+                delta.records.retain_mut(revert);
                 if *delta == Delta::default() {
                     return None;
                 }
             }
             // An empty page is a valid response.
-            Message::Page(page) => page.delta.records.retain(is_written),
+            Message::Page(page) => page.delta.records.retain_mut(revert),
             Message::Probe(_)
             | Message::Summary(_)
             | Message::Digest(_)
@@ -103,5 +127,18 @@ mod tests {
         assert_eq!(unwritten.strip(&me, want.clone()), Some(want));
         unwritten.clear();
         check(&unwritten, &all, Some(&all));
+    }
+
+    #[test]
+    fn version_on_disk_is_sent_in_place_of_a_rejected_one() {
+        let me = HostId::from("h1");
+        let stored = record("h1", RecordKey::Plan("shop".into()));
+        let rejected = Record { version: Version { epoch: 1, counter: 1 }, ..stored.clone() };
+        let mut unwritten = Unwritten::default();
+        unwritten.add(&me, &[StoreWrite::Record(stored.clone())]);
+        unwritten.clear();
+        unwritten.add(&me, &[StoreWrite::Record(rejected.clone())]);
+        let sent = unwritten.strip(&me, Message::Delta(delta(&[rejected])));
+        assert_eq!(sent, Some(Message::Delta(delta(&[stored]))));
     }
 }

@@ -18,7 +18,7 @@ use crate::simulator::world::World;
 /// Tracks which of an agent's decisions are withheld and which are on disk.
 #[derive(Debug, Default)]
 pub(crate) struct WriteTracker {
-    unwritten: Unwritten,
+    pub(crate) unwritten: Unwritten,
     is_refused: bool,
     /// Like `is_refused`, but includes abandoned writes.
     pub(crate) is_failing: bool,
@@ -76,11 +76,10 @@ impl World {
             self.diverged |= !taken && record.key.is_plan();
         }
         held.is_failing = !taken;
+        held.unwritten.add(&host.id, write.map(std::slice::from_ref).unwrap_or_default());
         if taken {
             held.written.append(&mut held.pending);
             held.unwritten.clear();
-        } else {
-            held.unwritten.add(&host.id, &write.cloned().into_iter().collect::<Vec<_>>());
         }
         if held.is_refused == taken {
             held.is_refused = !taken;

@@ -14,6 +14,7 @@ use muster_logic::core::{Core, Effect, Event, Now, Start};
 use muster_logic::host::operation::OperationId;
 use muster_logic::membership::Timing;
 use muster_logic::state::quarantine::{self, Suspect};
+use muster_logic::state::unwritten::Unwritten;
 use muster_logic::volumes::snapshots;
 use muster_logic::{Delta, Message, Rng};
 use muster_model::{
@@ -607,7 +608,8 @@ impl World {
             seed,
             timing: Timing::default(),
         };
-        host.core = Some(Core::new(now, start));
+        let core = host.core.insert(Core::new(now, start));
+        host.writes.unwritten = Unwritten::after_load(&host.id, core.state());
         let poll_interval = Duration::from_millis(5);
         host.poll_at = self.now + poll_interval;
         self.schedule_on(index, poll_interval, AgentEvent::Poll(self.now + poll_interval));
