@@ -65,7 +65,8 @@ use super::addresses::resolver_address;
 use super::host::HostMachine;
 use super::membership::Membership;
 use super::state::State;
-use super::view::{AnnouncedSince, Promotion, Watched};
+use super::view::{AnnouncedSince, Watched};
+use super::volumes::standby::FailoverRequest;
 use super::{Rng, Want};
 use crate::autoscale::hosts::HostAutoscaler;
 pub use crate::deprecated::logic_core::*;
@@ -182,7 +183,7 @@ pub struct Core {
     /// Whether the previous agent knew nothing of handovers, until they are dropped.
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
-    promoted: BTreeMap<String, Promotion>,
+    promoted: BTreeMap<String, FailoverRequest>,
     names: Option<Arc<NameTable>>,
     refused: BTreeSet<HostId>,
     members: BTreeSet<HostId>,

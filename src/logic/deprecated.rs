@@ -152,6 +152,12 @@ pub(crate) mod usage {
     };
 }
 
+pub(crate) mod view {
+    #[doc(hidden)]
+    #[deprecated = "no longer used"]
+    pub type Promotion = (muster_model::HostId, muster_model::Moment);
+}
+
 pub(crate) mod volume_backup_restore {
     #[doc(hidden)]
     #[deprecated = "renamed"]

@@ -17,7 +17,9 @@ use self::statuses::{Statuses, find, sorted};
 use self::zones::zones;
 use super::membership::Membership;
 use super::state::State;
+use super::volumes::standby::FailoverRequest;
 use super::volumes::witness::Leases;
+pub use crate::deprecated::view::*;
 use muster_model::{
     AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
     Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,
@@ -73,9 +75,6 @@ pub struct Watched {
     pub leases: Leases,
 }
 
-/// A request of a user to continue from the copy on a host, and when it expires.
-pub type Promotion = (HostId, Moment);
-
 /// Since when each run has been announced without starting, and each gang has been waiting, as observed by this host.
 pub type AnnouncedSince = BTreeMap<ReplicaId, Moment>;
 
@@ -103,7 +102,7 @@ pub struct ClusterView<'a> {
     /// The same for vertical scaling.
     pub(crate) sizes: Option<&'a BTreeMap<ServiceName, Sizing>>,
     /// Volumes that users want to continue from a standby copy, with its host.
-    pub(super) promoted: Option<&'a BTreeMap<String, Promotion>>,
+    pub(super) promoted: Option<&'a BTreeMap<String, FailoverRequest>>,
     /// Requests for runs of each app, by the host that received them.
     requests: BTreeMap<&'a AppName, Vec<(&'a HostId, &'a Vec<RunRequest>)>>,
     clock: Option<(WallSeconds, &'a AnnouncedSince)>,

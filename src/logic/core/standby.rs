@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{Core, Effect, Now, SyncEvent};
 use crate::volumes::handover::taken_over_by;
-use crate::volumes::moves::{RequestId, Step};
-use crate::volumes::standby::overdue_report;
+use crate::volumes::moves::{RequestId, Step, records};
+use crate::volumes::standby::{FailoverRequest, overdue_report};
 use crate::volumes::witness::Round;
 use muster_model::{
     AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,
@@ -169,13 +169,18 @@ impl Core {
     }
 
     pub(super) fn promote(&mut self, volume: String, host: HostId) {
-        self.promoted.insert(volume, (host, self.last + PROMOTION_TTL));
+        let request = FailoverRequest {
+            host,
+            last_takeover: records::last_takeover(&self.view(), &volume),
+            expires: self.last + PROMOTION_TTL,
+        };
+        self.promoted.insert(volume, request);
     }
 
     /// Drops expired requests, and keeps testing the kernels of hosts whose volumes or single writers another
     /// host may take over.
     pub(super) fn watch_standbys(&mut self, now: Moment) {
-        self.promoted.retain(|_, (_, until)| *until > now);
+        self.promoted.retain(|_, request| request.expires > now);
         let hosts = self.state.standbys().filter(|(_, report)| {
             !report.voters.is_empty() || !report.writers.is_empty() || report.witness.is_some()
         });

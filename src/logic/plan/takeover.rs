@@ -15,6 +15,7 @@ use crate::volumes::handover::{
 };
 use crate::volumes::may_mount;
 use crate::volumes::missing::{has_given_up, lacks};
+use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
 use crate::volumes::standby::{Group, automatic_successor, groups, successor, sync};
@@ -63,9 +64,10 @@ impl<'a> Planner<'a> {
                 self.fail_over(&group, takeover);
                 continue;
             }
-            let promoted = self.view.promoted;
-            let requested = group.volumes.keys().find_map(|volume| promoted?.get(volume));
-            let requested = requested.map(|(host, _)| host);
+            let requested = group.volumes.keys().find_map(|volume| {
+                let request = self.view.promoted?.get(volume)?;
+                (last_takeover(self.view, volume) <= request.last_takeover).then_some(&request.host)
+            });
             let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
             let (subject, source) = ((&**self.revision, &group), (&from, number));
             let found = match requested {
@@ -212,9 +214,13 @@ impl<'a> Planner<'a> {
     /// been deleted.
     pub(super) fn may_relocate(&mut self, data: &str, host: &HostId) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
+        // Once the plan names such a host, nothing says that its files are outdated.
+        let is_outdated =
+            takeover.supersedes(host) && !has_acted_on(self.view, data, host, takeover);
+        let is_current =
+            |pinned: &HostId| is_outdated || !takeover.moved && *pinned == takeover.host;
         let stays = !is_only_copy_left(self.view, data, host, takeover)
-            && !takeover.moved
-            && self.pins.get(data) == Some(&takeover.host);
+            && self.pins.get(data).is_some_and(is_current);
         if stays || self.revision.sequence <= takeover.sequence {
             return false;
         }

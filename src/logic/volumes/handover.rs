@@ -147,6 +147,7 @@ pub fn is_only_copy_left(
     is_taken_over(view, volume, takeover)
         && !view.has_volume(&takeover.host, volume)
         && !is_list_stale(view, &takeover.host)
+        && handover(view, volume, &takeover.host).is_none()
         && view.has_volume(host, volume)
         && view.liveness(host) == Liveness::Alive
 }

@@ -1,11 +1,12 @@
 //! Sequences that once lost data, each with the seed of its network.
 
 use super::Action::{
-    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Isolate, KillAgent, LoseDisk,
-    Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove, RemoveHost, Restart, Restore,
-    Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug, Up, Update,
+    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Interrupt, Isolate, KillAgent,
+    LoseDisk, Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove, RemoveHost, Restart,
+    Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug, Up, Update,
 };
 use super::App::{Blog, Shop};
+use super::agent::Mishap;
 use super::{Hosts, RENAMED, Shared, Step};
 
 pub(super) const ALL: &[(&str, u64, &[Step])] = &[
@@ -552,6 +553,87 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (1, Stop(Shop), 8_000),
             (0, FillDisk(1), 20_000),
             (1, Isolate(0), 200),
+        ],
+    ),
+    (
+        "a request for a failover is carried out only once",
+        (Hosts::Three, Shared::Folder),
+        7_000_206,
+        &[
+            (0, DownWithVolumes(Shop), 1_500),
+            (0, PowerOffOwner, 1_500),
+            (0, Move(0, false), 1_500),
+            (2, Promote, 200),
+            (2, Heal, 1_500),
+            (0, Move(1, true), 200),
+            (0, Isolate(2), 20_000),
+        ],
+    ),
+    (
+        "the leader drops the volume of an app that is down while a takeover is interrupted",
+        (Hosts::Three, Shared::FolderOfOtherService),
+        7_000_221,
+        &[
+            (0, Stop(Blog), 20_000),
+            (0, Interrupt(1, Mishap::BadDisk), 8_000),
+            (0, PowerOff(0), 1_500),
+            (2, Down(Shop), 20_000),
+            (1, Promote, 200),
+            (1, Update(Shop, true), 1_500),
+        ],
+    ),
+    (
+        "the leader drops a deleted volume while a takeover is interrupted",
+        (Hosts::Three, Shared::Folder),
+        7_000_592,
+        &[
+            (2, Remove(Blog), 20_000),
+            (1, PowerOff(0), 8_000),
+            (0, Interrupt(3, Mishap::PowerCut), 200),
+            (1, DownWithVolumes(Shop), 0),
+            (2, Promote, 0),
+            (1, Stop(Blog), 8_000),
+        ],
+    ),
+    (
+        "a revision from a partition names the old host after a takeover and a move",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        7_000_540,
+        &[
+            (0, Update(Shop, true), 200),
+            (1, Isolate(0), 20_000),
+            (1, Scale(Blog, 2), 1_500),
+            (2, Down(Shop), 20_000),
+            (0, RollbackWithData(Shop), 0),
+            (2, Move(1, false), 1_500),
+        ],
+    ),
+    (
+        "only a host with a full disk can tell the returning host of its takeover",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        7_000_563,
+        &[
+            (1, PowerOff(0), 8_000),
+            (1, Move(0, true), 20_000),
+            (2, Isolate(1), 8_000),
+            (0, FillDisk(1), 8_000),
+            (1, PowerOffOwner, 200),
+            (0, Promote, 8_000),
+        ],
+    ),
+    (
+        "a spare copy is chosen just as the first keeper returns",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        7_000_602,
+        &[
+            (0, Down(Shop), 1_500),
+            (0, BackUp, 8_000),
+            (2, HangAgent(2), 0),
+            (2, Update(Shop, false), 200),
+            (0, Move(1, true), 1_500),
+            (0, Heal, 8_000),
+            (2, LoseDisk, 20_000),
+            (2, Prune, 1_500),
         ],
     ),
 ];

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::plan::plan;
 use crate::testing::{Cluster, app, deployment, host, host_number, revision, standby_copy, volume};
-use crate::view::Promotion;
 use crate::volumes::handover::awaits_takeover;
+use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal;
 use crate::volumes::standby::work::work;
-use crate::volumes::standby::{groups, keepers};
+use crate::volumes::standby::{FailoverRequest, groups, keepers};
 use muster_model::{
     DataLoss, HostId, HostStandbys, Intent, Moment, Plan, Revision, StandbyRules, VolumeSpec,
     WallSeconds,
@@ -24,9 +24,13 @@ fn shop(sequence: u64) -> Revision {
 
 /// Returns the next plan, in which the volume continues on a host if a user wants it to.
 fn next(cluster: &Cluster, on: Option<&HostId>) -> Option<Plan> {
-    let promoted = on.map(|on| ("shop_data".to_owned(), (on.clone(), Moment(u64::MAX))));
-    let promoted: BTreeMap<String, Promotion> = promoted.into_iter().collect();
     cluster.look(|view| {
+        let request = on.map(|on| FailoverRequest {
+            host: on.clone(),
+            last_takeover: last_takeover(view, "shop_data"),
+            expires: Moment(u64::MAX),
+        });
+        let promoted = BTreeMap::from_iter(request.map(|it| ("shop_data".to_owned(), it)));
         let mut view = view.clone();
         view.promoted = Some(&promoted);
         plan(&view, &app(), view.state.winner(&app()).unwrap())

@@ -121,8 +121,10 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             let hosts = keepers(view, (revision, &group), from, now);
             let is_copied = |host: &&&HostId| group.copy_on(view, host).is_some();
             let is_mine = hosts.contains(&view.me);
-            // Until the other hosts have a copy, an older copy may be the only one.
-            if hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
+            // Until the other hosts have a copy, an older copy may be the only one. While the source has failed, a plan
+            // may choose any copy.
+            let has_failed = view.liveness(from) != Liveness::Alive || lacks(view, from, &group);
+            if has_failed || hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
                 kept.extend(older);
             } else if !is_mine && group.stall_on(view, view.me).is_some() {
                 relieved.insert(group.copy_name());
@@ -259,17 +261,12 @@ pub fn continues<'n>(
         let copies = own.into_iter().flat_map(|own| own.copies_and_fallbacks());
         // An older copy of other volumes may also contain this volume.
         let copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
+        let is_included = |volume: &String| {
+            incoming_takeover(view, &revision.app, volume).is_some_and(|it| it.number == number)
+        };
         let (copy, info) = copies
             .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
-            .max_by_key(|(_, copy)| {
-                (
-                    copy.volumes.iter().all(|volume| {
-                        incoming_takeover(view, &revision.app, volume)
-                            .is_some_and(|same| same.number == number)
-                    }),
-                    copy.at,
-                )
-            })
+            .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
             .ok_or_else(|| lost_copy(name))?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
@@ -280,7 +277,14 @@ pub fn continues<'n>(
             .filter(|(_, spec)| info.volumes.contains(&spec.name));
         let all: BTreeMap<_, _> =
             all.map(|(key, spec)| (&spec.name, (key.clone(), spec.clone()))).collect();
-        let volumes = all.into_values().collect();
+        let mut volumes: BTreeMap<String, VolumeSpec> = all.into_values().collect();
+        // The app may have dropped a volume since the takeover was planned. Other apps still wait for that volume.
+        let earlier = view.state.revisions(&revision.app).flat_map(|(_, one)| one.data_specs());
+        for (key, spec) in earlier.filter(|(_, spec)| info.volumes.contains(&spec.name)) {
+            if is_included(&spec.name) && volumes.values().all(|known| known.name != spec.name) {
+                volumes.entry(key.clone()).or_insert_with(|| spec.clone());
+            }
+        }
         found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }
     Ok(found)
