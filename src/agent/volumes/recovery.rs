@@ -120,6 +120,7 @@ fn prepare(
         age_seconds: now.0.saturating_sub(at.0),
         size: source.volume.size.unwrap_or_default(),
         in_sync: [].into(),
+        other_apps: [].into(),
     }))
 }
 

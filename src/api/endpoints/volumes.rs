@@ -274,6 +274,9 @@ pub struct VolumePromoted {
     /// The databases, such as `shop/db`, whose later commits that host is known to have as well.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_sync: BTreeSet<String>,
+    /// The other apps that use the volumes, and fail over with them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other_apps: BTreeSet<AppName>,
 }
 
 /// A request to create a volume with the content of a tar stream.

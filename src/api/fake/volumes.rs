@@ -104,6 +104,7 @@ impl Volumes for FakeBackend {
                 .map(DatabaseSync::name)
                 .collect(),
             app: "shop".into(),
+            other_apps: [].into(),
             // A local copy goes back into the volume that it is named after.
             volumes: request.volume.split(".old-").take(1).map(str::to_owned).collect(),
             volume: request.volume,

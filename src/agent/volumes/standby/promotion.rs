@@ -175,6 +175,7 @@ fn prepare(
         age_seconds: now.0.saturating_sub(at.0),
         size: *size,
         in_sync: promised(view, group, (host, copy)),
+        other_apps: group.followers(view).map(|other| other.app.clone()).collect(),
     };
     Ok((promoted, host.clone()))
 }

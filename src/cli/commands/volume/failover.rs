@@ -108,9 +108,11 @@ pub(super) async fn fail_over(
         context.printer.say(&format!("{subject} is now active on host `{host}`"));
     }
     for one in &promoted {
-        let volumes = one.volumes.iter().map(|volume| (volume, &one.host));
-        let from = Some(one.from.as_str());
-        refused.extend(args.wait.until_running(&one.app, volumes, from, context).await.err());
+        for app in [&one.app].into_iter().chain(&one.other_apps) {
+            let volumes = one.volumes.iter().map(|volume| (volume, &one.host));
+            let from = Some(one.from.as_str());
+            refused.extend(args.wait.until_running(app, volumes, from, context).await.err());
+        }
     }
     outcome(refused)
 }
