@@ -296,12 +296,25 @@ impl Model {
         let command = format!("{}{name} h{}", MOVE_COMMAND, to + 1);
         let mut ordered = revision.open().expect("it has this version");
         moves::order(&mut ordered, &revision, name, &source, &target);
+        // The source cancels a move, and the command fails, if it hears of an app's change only after the order.
+        let is_racing = [App::Shop, App::Blog].into_iter().any(|app| {
+            let state = self.core(from).state();
+            let planned =
+                state.plan(&app.name()).and_then(|it| state.revision(&it.app, &it.revision));
+            hosts.iter().any(|host| self.core(*host).state().winner(&app.name()) != planned)
+        });
+        // It also does if it has yet to notice that its own disk or that of the target works again.
+        let known = self.core(from).view().hosts;
+        let sees_fault = !known[&source].facts.missing_data.is_empty()
+            || known.get(&target).is_some_and(|host| host.facts.steps_aside);
         self.submit(at, ordered, &command)?;
         if waits && from != to && self.is_healthy() && !is_redirected {
             self.await_result("`volume mv`", |model| {
                 let current = model.core(at).state().winner(&revision.app);
                 moved.iter().all(|data| model.world.has_volume(to, &data.name))
                     || current.is_none_or(|now| now.origin.command != command)
+                    || (is_racing || sees_fault)
+                        && !moves::cancelled(&model.core(at).view()).is_empty()
             });
         }
         Some(())
