@@ -12,8 +12,9 @@ use muster::cli::{self, Cli};
 use muster::telemetry::{self, LogFormat};
 use tokio::runtime::{Builder, Runtime};
 
-#[cfg(all(target_os = "linux", not(debug_assertions)))]
-#[global_allocator]
+#[cfg(target_os = "linux")]
+#[cfg_attr(not(debug_assertions), global_allocator)]
+#[cfg_attr(debug_assertions, expect(dead_code, reason = "it is slow unless it is optimised"))]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Threads of an agent. It mostly waits, and shares its host with the containers.

@@ -48,7 +48,7 @@ const FORBIDDEN_IN_LOGIC: &[&str] = &[
     "std::io",
     "TcpStream",
     "UdpSocket",
-    "Zoned::now",
+    "ZonedDateTime::now",
     "Timestamp::now",
     "TimeZone::system",
 ];

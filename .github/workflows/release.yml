@@ -10,7 +10,7 @@ permissions:
 
 env:
   # New versions of Rust pass new flags to the linker, so update this together with cargo-zigbuild in package.sh.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   # The repository variable RELEASE_BASE_URL names another server, with a folder for each tag.
   RELEASE_URL: ${{ vars.RELEASE_BASE_URL || format('{0}/{1}/releases/download', github.server_url, github.repository) }}/${{ github.ref_name }}
 

@@ -374,17 +374,18 @@ impl ZoneBuilder {
 
     /// Adds a TXT record. A text over 255 bytes is split into several strings.
     pub fn txt(&mut self, view: &ViewId, name: &str, text: &str) -> &mut Self {
-        if text.len() > TXT_MAX {
-            self.problems.push(Problem::Text { name: name.to_owned(), length: text.len() });
-            return self;
-        }
         let strings: Vec<&[u8]> = match text {
             // `chunks` returns nothing for an empty text, but a TXT record needs one string.
             "" => vec![b""],
             text => text.as_bytes().chunks(TXT_STRING_MAX).collect(),
         };
+        let Some(txt) = TXT::try_new(strings.into_iter()).ok().filter(|_| text.len() <= TXT_MAX)
+        else {
+            self.problems.push(Problem::Text { name: name.to_owned(), length: text.len() });
+            return self;
+        };
         if let Some(entry) = self.entry(view, name) {
-            push_unique(&mut entry.txt, TXT::from_bytes(strings));
+            push_unique(&mut entry.txt, txt);
         }
         self
     }

@@ -64,8 +64,7 @@ impl Server {
             // `with_single_cert` refuses the critical extension that makes it a proof.
             let certified = CertifiedKey::new(vec![certificate], signing);
             let resolver = Arc::new(SingleCertAndKey::from(certified));
-            let config = ServerConfig::builder().with_no_client_auth();
-            let mut config = config.with_cert_resolver(resolver);
+            let mut config = server_builder().with_cert_resolver(resolver);
             config.alpn_protocols = vec![b"acme-tls/1".to_vec()];
             let mut connection = ServerConnection::new(Arc::new(config)).unwrap();
             // The CA disconnects once it has seen the certificate.
@@ -73,6 +72,11 @@ impl Server {
         });
         (server, Checks { http, tls, dns: Some(dns), external: None })
     }
+}
+
+fn server_builder() -> rustls::ConfigBuilder<ServerConfig, rustls::server::WantsServerCert> {
+    let builder = ServerConfig::builder_with_provider(muster_runtime::crypto::provider());
+    builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth()
 }
 
 /// Answers connections with the current challenge. Returns the port.
@@ -102,8 +106,8 @@ fn read_head(stream: &mut impl Read) -> String {
 fn tls_config(params: CertificateParams) -> (ServerConfig, String) {
     let key = Key::generate().unwrap();
     let certificate = params.self_signed(&key).unwrap();
-    let config = ServerConfig::builder().with_no_client_auth();
-    let config = config.with_single_cert(vec![certificate.der().clone()], private(&key)).unwrap();
+    let config =
+        server_builder().with_single_cert(vec![certificate.der().clone()], private(&key)).unwrap();
     (config, certificate.pem())
 }
 
@@ -291,7 +295,7 @@ fn clients_verify_certificates_from_the_cluster_ca() {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(x509::leaf(&own.pair.chain).unwrap()).unwrap();
     let roots = Arc::new(roots);
-    let provider = rustls::crypto::ring::default_provider().into();
+    let provider = muster_runtime::crypto::provider();
     let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(roots, provider);
     let verifier = verifier.build().unwrap();
     for (host, server_name) in [

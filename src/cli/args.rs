@@ -198,7 +198,7 @@ pub(super) fn parse_time(text: &str) -> Result<u64, String> {
     let exact = text.parse::<jiff::Timestamp>().ok();
     let local = || {
         let local = text.parse::<jiff::civil::DateTime>().ok()?;
-        local.to_zoned(jiff::tz::TimeZone::system()).ok().map(|zoned| zoned.timestamp())
+        local.to_zoned_datetime(jiff::tz::TimeZone::system()).ok().map(|zoned| zoned.timestamp())
     };
     let time = exact.or_else(local).and_then(|time| u64::try_from(time.as_second()).ok());
     time.ok_or_else(|| {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -25,7 +24,7 @@ pub fn with_key(
         PemError::NoItemsFound => "there is no private key in PEM without a passphrase".to_owned(),
         other => format!("the private key is not valid PEM: {other}"),
     })?;
-    let certified = CertifiedKey::from_der(chain, key, &ring::default_provider());
+    let certified = CertifiedKey::from_der(chain, key, &muster_runtime::crypto::provider());
     certified.map(Arc::new).map_err(|error| match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
             "the private key does not match the first certificate in the file".to_owned()

@@ -196,6 +196,7 @@ async fn is_reachable(address: SocketAddr) -> bool {
 }
 
 /// Sends a request and waits for the response headers.
+#[expect(clippy::result_large_err, reason = "an unsent request is handed back for a retry")]
 async fn send(
     sender: &mut Sender,
     request: Request<RequestBody>,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
@@ -52,7 +52,7 @@ impl ServerCertVerifier for NoCertificateVerification {
 /// If the cryptographic library rejects them.
 pub fn config() -> Result<Arc<ClientConfig>, Error> {
     static CONFIG: LazyLock<Result<Arc<ClientConfig>, Error>> = LazyLock::new(|| {
-        let provider = Arc::new(ring::default_provider());
+        let provider = muster_runtime::crypto::provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions()?.dangerous();
         let verifier = Arc::new(NoCertificateVerification(provider));

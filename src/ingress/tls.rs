@@ -43,7 +43,7 @@ impl Certificates {
     ///
     /// If the cryptographic library rejects them.
     pub(crate) fn config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, rustls::Error> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = muster_runtime::crypto::provider();
         let builder = ServerConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&[&version::TLS13, &version::TLS12])?;
         let resolver: Arc<dyn ResolvesServerCert> = Arc::<Self>::clone(self);

@@ -12,17 +12,16 @@
 //! It also masquerades containers on its other Docker bridges: Docker 28 drops replies that are routed to them.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use futures_util::TryStreamExt;
 use ipnet::{IpNet, Ipv4Net};
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
-use rtnetlink::{Handle, IpVersion};
+use rtnetlink::{Handle, RuleMessageBuilder};
 
 use super::floating::interfaces::is_floating;
-use super::netlink::{failed, with_handle};
+use super::netlink::{dump, failed, list_addresses, with_handle};
 use super::nft::{self, CLIENTS_TABLE};
 use super::table::{Ruleset, Table};
 use super::{NetworkError, routes, sysctl};
@@ -125,14 +124,14 @@ pub(super) fn masqueraded(mut intent: NetworkIntent) -> NetworkIntent {
 }
 
 /// Adds the routing rule that sends marked packets to their own table.
-pub(super) async fn ensure(handle: &Handle, version: IpVersion) -> Result<(), NetworkError> {
-    let family = if version == IpVersion::V4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    if rules(handle, version).await?.is_empty() {
-        let mut rule = handle.rule().add().action(RuleAction::ToTable).priority(PRIORITY);
-        rule = rule.table_id(routes::REPLY_TABLE.into()).fw_mark(MARK);
-        rule.message_mut().header.family = family;
-        rule.message_mut().attributes.push(RuleAttribute::FwMask(MARK));
-        let added = rule.execute().await;
+pub(super) async fn ensure(handle: &Handle, family: AddressFamily) -> Result<(), NetworkError> {
+    if rules(handle, family).await?.is_empty() {
+        let rule =
+            RuleMessageBuilder::<IpAddr>::new().action(RuleAction::ToTable).priority(PRIORITY);
+        let mut rule =
+            rule.table_id(routes::REPLY_TABLE.into()).fw_mark(MARK).fw_mask(MARK).build();
+        rule.header.family = family;
+        let added = handle.rule().add(rule).execute().await;
         added.map_err(failed("add the routing rule for replies to clients of other hosts"))?;
     }
     Ok(())
@@ -146,14 +145,13 @@ pub(super) async fn admit(
     // Strict `rp_filter` requires the route back to a client to use the device its packets arrived on, which is only
     // true with the mark.
     sysctl::enable_src_valid_mark(TUN)?;
-    let addresses = handle.address().get().execute();
-    let addresses: Vec<_> = addresses.try_collect().await.map_err(failed("list the addresses"))?;
+    let addresses = list_addresses(handle).await?;
     let addresses = addresses
         .iter()
         .filter(|message| !is_floating(message))
         .flat_map(|message| &message.attributes);
     let addresses = addresses.filter_map(|attribute| match attribute {
-        AddressAttribute::Local(std::net::IpAddr::V4(address)) => Some(*address),
+        AddressAttribute::Local(IpAddr::V4(address)) => Some(*address),
         _ => None,
     });
     Ok(addresses.filter(|address| !address.is_loopback() && !pool.contains(address)).collect())
@@ -162,12 +160,15 @@ pub(super) async fn admit(
 /// Removes the table and the routing rule.
 pub(super) async fn remove() -> Result<(), NetworkError> {
     let table = nft::remove(CLIENTS_TABLE).await;
-    let rule = with_handle(|handle| async move { remove_rule(&handle, IpVersion::V4).await });
+    let rule = with_handle(|handle| async move { remove_rule(&handle, AddressFamily::Inet).await });
     table.and(rule.await)
 }
 
-pub(super) async fn remove_rule(handle: &Handle, version: IpVersion) -> Result<(), NetworkError> {
-    for rule in rules(handle, version).await? {
+pub(super) async fn remove_rule(
+    handle: &Handle,
+    family: AddressFamily,
+) -> Result<(), NetworkError> {
+    for rule in rules(handle, family).await? {
         let deleted = handle.rule().del(rule).execute().await;
         deleted.map_err(failed("remove the routing rule for replies to clients"))?;
     }
@@ -175,10 +176,9 @@ pub(super) async fn remove_rule(handle: &Handle, version: IpVersion) -> Result<(
 }
 
 /// Returns our routing rule, if it exists.
-async fn rules(handle: &Handle, version: IpVersion) -> Result<Vec<RuleMessage>, NetworkError> {
-    let all = handle.rule().get(version).execute();
-    let all: Vec<RuleMessage> =
-        all.try_collect().await.map_err(failed("list the routing rules"))?;
+async fn rules(handle: &Handle, family: AddressFamily) -> Result<Vec<RuleMessage>, NetworkError> {
+    let all = dump(|| handle.rule().dump().match_family(family).execute()).await;
+    let all = all.map_err(failed("list the routing rules"))?;
     let is_ours = |rule: &RuleMessage| {
         let wanted = [RuleAttribute::Priority(PRIORITY), RuleAttribute::FwMark(MARK)];
         wanted.iter().all(|attribute| rule.attributes.contains(attribute))

@@ -11,7 +11,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 
 use super::listeners::DNS_PORT;
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes, find_attribute};

@@ -10,7 +10,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 
 use super::netlink::{BlockingSocket, DUMP, attributes, find_attribute};
 use super::nft::COUNTERS_TABLE;

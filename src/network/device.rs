@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
@@ -15,7 +15,7 @@ use rtnetlink::{
     Handle, LinkBridge, LinkBridgePort, LinkDummy, LinkMessageBuilder, LinkUnspec, MulticastGroup,
 };
 
-use super::netlink::{failed, with_handle};
+use super::netlink::{dump, failed, list_addresses, with_handle};
 use super::{BRIDGE_PREFIX, DEVICE, NetworkError, routes, sysctl};
 use crate::overlay::DEVICE as TUN;
 
@@ -49,8 +49,8 @@ impl Link {
 
 /// Returns all devices of this host.
 pub(super) async fn links(handle: &Handle) -> Result<Vec<Link>, NetworkError> {
-    let messages = handle.link().get().execute().map_ok(|message| parse_link(&message));
-    messages.try_collect().await.map_err(failed("list the devices"))
+    let messages = dump(|| handle.link().dump().execute()).await;
+    Ok(messages.map_err(failed("list the devices"))?.iter().map(parse_link).collect())
 }
 
 fn parse_link(message: &LinkMessage) -> Link {
@@ -103,7 +103,7 @@ pub(super) async fn ensure(
         None => create(handle, links).await?,
     };
     if !device.up {
-        let message = LinkUnspec::new_with_index(device.index).up().build();
+        let message = LinkUnspec::new_with_ifindex(device.index).up().build();
         let set = handle.link().set(message).execute().await;
         set.map_err(failed(format!("bring `{}` up", device.name)))?;
     }
@@ -117,7 +117,7 @@ pub(super) async fn ensure(
         removed.map_err(failed(format!("remove an old address from `{}`", device.name)))?;
     }
     if !is_there {
-        let mut add = handle.address().add(device.index, IpAddr::V4(address), 32);
+        let mut add = handle.address().add_ip(device.index, IpAddr::V4(address), 32);
         if device.name == LOOPBACK {
             add.message_mut().attributes.push(AddressAttribute::Label(LABEL.to_owned()));
         }
@@ -157,9 +157,8 @@ async fn managed_addresses(
     handle: &Handle,
     device: &Link,
 ) -> Result<Vec<AddressMessage>, NetworkError> {
-    let request = handle.address().get().set_link_index_filter(device.index);
-    let found: Result<Vec<_>, _> = request.execute().try_collect().await;
-    let found = found.map_err(failed("list the addresses"))?;
+    let mut found = list_addresses(handle).await?;
+    found.retain(|message| message.header.index == device.index);
     let is_ours = |message: &AddressMessage| match device.name.as_str() {
         DEVICE => true,
         _ => message.attributes.contains(&AddressAttribute::Label(LABEL.to_owned())),
@@ -209,7 +208,7 @@ pub(super) async fn watch_bridges() -> Result<(), NetworkError> {
     let ensure = || async { ensure_bridges(&handle, &links(&handle).await?).await };
     let follow = async {
         ensure().await?;
-        while let Some((message, _)) = messages.next().await {
+        while let Some(Ok((message, _))) = messages.next().await {
             let NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewLink(message)) =
                 message.payload
             else {
@@ -224,7 +223,7 @@ pub(super) async fn watch_bridges() -> Result<(), NetworkError> {
     };
     tokio::select! {
         result = follow => result,
-        () = connection => Ok(()),
+        _ = connection => Ok(()),
     }
 }
 
@@ -235,7 +234,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
         let ways_out = routes::remove(&handle).await?;
         for link in &links {
             if link.name == DEVICE || link.name == TUN {
-                let deleted = handle.link().del(link.index).execute().await;
+                let deleted = handle.link().del_ifindex(link.index).execute().await;
                 deleted.map_err(failed(format!("remove the device `{}`", link.name)))?;
             } else if link.name == LOOPBACK {
                 for message in managed_addresses(&handle, link).await? {

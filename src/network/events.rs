@@ -6,11 +6,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use nix::libc::{
-    NFNLGRP_NFTABLES, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_NETCONF, RTNLGRP_IPV4_ROUTE,
-    RTNLGRP_IPV4_RULE, RTNLGRP_IPV6_IFADDR, RTNLGRP_IPV6_NETCONF, RTNLGRP_IPV6_ROUTE,
-    RTNLGRP_IPV6_RULE, RTNLGRP_LINK,
+    NETLINK_NETFILTER, NETLINK_ROUTE, NFNLGRP_NFTABLES, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_NETCONF,
+    RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV4_RULE, RTNLGRP_IPV6_IFADDR, RTNLGRP_IPV6_NETCONF,
+    RTNLGRP_IPV6_ROUTE, RTNLGRP_IPV6_RULE, RTNLGRP_LINK,
 };
-use rtnetlink::sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use rtnetlink::sys::{AsyncSocket, TokioSocket};
 
 use muster_runtime::timers::tick;
@@ -45,10 +44,10 @@ impl KernelEvents {
         ])
     }
 
-    fn subscribe(protocols: &[(isize, &[u32])]) -> Self {
-        let open = |(protocol, groups): &(isize, &[u32])| {
-            let mut subscribed = TokioSocket::new(*protocol)?;
-            let socket = subscribed.socket_mut();
+    fn subscribe(protocols: &[(i32, &[u32])]) -> Self {
+        let open = |(protocol, groups): &(i32, &[u32])| {
+            let subscribed = TokioSocket::new(*protocol)?;
+            let socket = subscribed.socket_ref();
             socket.bind_auto()?;
             // A full queue says all that matters.
             socket.set_no_enobufs(true)?;
@@ -71,7 +70,7 @@ impl KernelEvents {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
             for socket in &self.0 {
-                while let Poll::Ready(Ok(())) = socket.poll_recv(cx, &mut &mut [0][..]) {
+                while let Poll::Ready(Ok(_)) = socket.poll_recv(cx, &mut [0]) {
                     result = Poll::Ready(());
                 }
             }

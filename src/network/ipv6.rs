@@ -6,14 +6,14 @@ pub(super) mod rules;
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
-use futures_util::TryStreamExt;
 use ipnet::Ipv6Net;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteType,
 };
-use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
+use rtnetlink::{Handle, RouteMessageBuilder};
 
-use super::netlink::{failed, with_handle};
+use super::netlink::{failed, list_routes, with_handle};
 use super::routes::{self, Kind, PROTOCOL, REPLY_TABLE};
 use super::{NetworkError, device, nft, sysctl};
 use crate::client_ip;
@@ -37,7 +37,7 @@ pub(super) async fn ensure(intent: &NetworkIntent) -> Result<(), NetworkError> {
         sysctl::enable_ipv6_forwarding(links.iter().map(|link| link.name.as_str()))?;
         // The kernel turns IPv6 off on a device whose MTU is below 1280.
         sysctl::enable_ipv6(TUN).map_err(|_| NetworkError::TooNarrow)?;
-        client_ip::ensure(&handle, IpVersion::V6).await?;
+        client_ip::ensure(&handle, AddressFamily::Inet6).await?;
         set_routes(&handle, desired_routes(intent, tun.index)).await
     })
     .await
@@ -53,7 +53,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     iptables::remove(Family::Ipv6).await?;
     nft::remove(nft::IPV6_TABLE).await?;
     with_handle(|handle| async move {
-        client_ip::remove_rule(&handle, IpVersion::V6).await?;
+        client_ip::remove_rule(&handle, AddressFamily::Inet6).await?;
         set_routes(&handle, BTreeSet::new()).await
     })
     .await
@@ -81,7 +81,7 @@ async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(),
         }
     }
     for (table, network, kind) in missing {
-        let message = RouteMessageBuilder::<Ipv6Addr>::new()
+        let message = RouteMessageBuilder::<Ipv6Addr>::new_static()
             .destination_prefix(network.network(), network.prefix_len())
             .table_id(table.into())
             .protocol(PROTOCOL);
@@ -90,16 +90,15 @@ async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(),
             Kind::Throw => message.kind(RouteType::Throw),
             Kind::Unreachable | Kind::Via(_) => message.kind(RouteType::Unreachable),
         };
-        let added = handle.route().add(message.build()).replace().execute().await;
+        let added = handle.route().replace(message.build()).execute().await;
         added.map_err(failed(format!("add the route to `{network}`")))?;
     }
     Ok(())
 }
 
 async fn managed_routes(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
-    let all = handle.route().get(RouteMessageBuilder::<Ipv6Addr>::new().build()).execute();
-    let ours = all.try_filter(|message| std::future::ready(message.header.protocol == PROTOCOL));
-    ours.try_collect().await.map_err(failed("list the IPv6 routes"))
+    let all = list_routes(handle, AddressFamily::Inet6).await?;
+    Ok(all.into_iter().filter(|message| message.header.protocol == PROTOCOL).collect())
 }
 
 fn parse(message: &RouteMessage) -> Option<Route> {

@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 
 use ipnet::Ipv4Net;
 use rtnetlink::packet_route::rule::RuleAction;
-use rtnetlink::{Handle, RouteMessageBuilder};
+use rtnetlink::{Handle, RouteMessageBuilder, RuleMessageBuilder};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::NetworkError;
@@ -61,11 +61,11 @@ pub fn set_routes(container: &LanRoutes, pool: Ipv4Net) -> Result<(), NetworkErr
         enter().map_err(kernel)?.block_on(with_handle(|handle| async move {
             for (table, to, gateway) in routes {
                 let Some(gateway) = gateway else { continue };
-                let route = RouteMessageBuilder::<Ipv4Addr>::new()
+                let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
                     .destination_prefix(to.network(), to.prefix_len())
                     .table_id(table)
                     .gateway(*gateway);
-                let added = handle.route().add(route.build()).replace().execute().await;
+                let added = handle.route().replace(route.build()).execute().await;
                 added.map_err(failed(format!("route {to} through {gateway}")))?;
             }
             add_reply_rules(&handle, pool).await
@@ -79,14 +79,17 @@ pub fn set_routes(container: &LanRoutes, pool: Ipv4Net) -> Result<(), NetworkErr
 /// Published ports keep the client's address. A reply through the LAN would bypass the host, which must undo its DNAT.
 async fn add_reply_rules(handle: &Handle, pool: Ipv4Net) -> Result<(), NetworkError> {
     let rule = |table, priority| {
-        handle.rule().add().v4().action(RuleAction::ToTable).table_id(table).priority(priority)
+        RuleMessageBuilder::<Ipv4Addr>::new()
+            .action(RuleAction::ToTable)
+            .table_id(table)
+            .priority(priority)
     };
     let rules = [
         rule(MAIN_TABLE, REPLY_TABLE - 1).destination_prefix(pool.network(), pool.prefix_len()),
         rule(REPLY_TABLE, REPLY_TABLE).source_prefix(pool.network(), pool.prefix_len()),
     ];
     for rule in rules {
-        match rule.execute().await {
+        match handle.rule().add(rule.build()).execute().await {
             Err(rtnetlink::Error::NetlinkError(error))
                 if error.to_io().kind() == io::ErrorKind::AlreadyExists => {}
             added => added.map_err(failed("add the routing rule for replies from a container"))?,

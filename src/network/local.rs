@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
-use rtnetlink::RouteMessageBuilder;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage, AddressScope};
 
 use super::floating::interfaces::subnet;
-use super::netlink::{failed, with_handle};
+use super::netlink::{list_addresses, list_routes, with_handle};
 use super::{NetworkError, device, is_internal, routes};
 
 /// Returns the addresses at which other hosts might reach this one, IPv4 first.
@@ -21,8 +20,7 @@ pub async fn local_addresses(pool: Ipv4Net) -> Result<BTreeSet<IpAddr>, NetworkE
         let links = device::links(&handle).await?;
         let internal = links.iter().filter(|link| is_internal(&link.name)).map(|link| link.index);
         let internal: BTreeSet<u32> = internal.collect();
-        let all = handle.address().get().execute().try_collect::<Vec<_>>().await;
-        let all = all.map_err(failed("list the addresses"))?;
+        let all = list_addresses(&handle).await?;
         let outer = all.iter().filter(|message| !internal.contains(&message.header.index));
         // The pool's address may be on `lo`, and leads into the tunnels themselves.
         let in_pool = |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if pool.contains(ip));
@@ -46,8 +44,7 @@ fn usable(message: &AddressMessage) -> Option<IpAddr> {
 /// [`NetworkError::Kernel`] if the routes cannot be read.
 pub async fn default_router() -> Result<Option<Ipv4Addr>, NetworkError> {
     with_handle(|handle| async move {
-        let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        let all: Vec<_> = all.try_collect().await.map_err(failed("list the routes"))?;
+        let all = list_routes(&handle, AddressFamily::Inet).await?;
         let main = all.iter().filter(|route| routes::is_main(route));
         // The kernel lists the route with the lowest metric first.
         let mut defaults = main.filter(|route| route.header.destination_prefix_length == 0);

@@ -5,13 +5,19 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
+use futures_util::{Stream, TryStreamExt};
 use rtnetlink::Handle;
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::address::AddressMessage;
+use rtnetlink::packet_route::route::RouteMessage;
 use rtnetlink::sys::{Socket, SocketAddr};
 
 use super::NetworkError;
 
 /// Timeout. The kernel replies immediately; a second allows for an overloaded machine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of attempts to read a list that keeps changing.
+const DUMP_ATTEMPTS: usize = 20;
 /// The kernel sends at most 32 KiB at once.
 const BUFFER_SIZE: usize = 64 * 1024;
 /// Length of a message header.
@@ -33,9 +39,36 @@ where
     let (connection, handle, _unsolicited) = rtnetlink::new_connection().map_err(failed)?;
     tokio::select! {
         result = work(handle) => result,
-        () = connection => Err(failed(io::ErrorKind::ConnectionAborted.into())),
+        _ = connection => Err(failed(io::ErrorKind::ConnectionAborted.into())),
         () = tokio::time::sleep(REPLY_TIMEOUT) => Err(failed(io::ErrorKind::TimedOut.into())),
     }
+}
+
+/// Reads a list. Starts over if it changes meanwhile, as it does while containers start.
+pub(super) async fn dump<T, S>(request: impl Fn() -> S) -> Result<Vec<T>, rtnetlink::Error>
+where
+    S: Stream<Item = Result<T, rtnetlink::Error>>,
+{
+    for _ in 1..DUMP_ATTEMPTS {
+        match request().try_collect().await {
+            Err(rtnetlink::Error::IncompleteDump) => {}
+            result => return result,
+        }
+    }
+    request().try_collect().await
+}
+
+pub(super) async fn list_addresses(handle: &Handle) -> Result<Vec<AddressMessage>, NetworkError> {
+    dump(|| handle.address().dump().execute()).await.map_err(failed("list the addresses"))
+}
+
+/// Returns the routes of all tables.
+pub(super) async fn list_routes(
+    handle: &Handle,
+    family: AddressFamily,
+) -> Result<Vec<RouteMessage>, NetworkError> {
+    let request = || handle.route().dump().match_family(family).execute();
+    dump(request).await.map_err(failed("list the routes"))
 }
 
 pub(super) async fn set_mtu(device: &str, mtu: u32) -> Result<(), NetworkError> {
@@ -67,9 +100,9 @@ pub(super) fn failed(action: impl Into<String>) -> impl FnOnce(rtnetlink::Error)
 pub(super) struct BlockingSocket(Socket);
 
 impl BlockingSocket {
-    /// Opens a socket for `protocol`, as in `rtnetlink::sys::protocols`.
-    pub(super) fn new(protocol: isize) -> io::Result<Self> {
-        let mut socket = Socket::new(protocol)?;
+    /// Opens a socket for a protocol such as `NETLINK_ROUTE`.
+    pub(super) fn new(protocol: i32) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Self(socket))
@@ -91,11 +124,10 @@ impl BlockingSocket {
         message.extend([0; 8]);
         message.extend(body);
         self.0.send(&message, 0)?;
-        let mut buffer = Vec::with_capacity(BUFFER_SIZE);
+        let mut buffer = vec![0; BUFFER_SIZE];
         loop {
-            buffer.clear();
-            self.0.recv(&mut buffer, 0)?;
-            let mut rest = buffer.as_slice();
+            let length = self.0.recv(&mut buffer, 0)?;
+            let mut rest = &buffer[..length];
             while let Some((kind, body, after)) = split(rest) {
                 match kind {
                     DONE => return Ok(()),

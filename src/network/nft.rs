@@ -1,7 +1,7 @@
 //! Applies our nftables tables, each in one transaction, and detects changes by other programs. Never modifies other
 //! tables.
 
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use nix::libc::NETLINK_NETFILTER;
 
 use super::NetworkError;
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, find_attribute};

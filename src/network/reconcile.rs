@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rtnetlink::{Handle, IpVersion};
+use rtnetlink::Handle;
+use rtnetlink::packet_route::AddressFamily;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -364,8 +365,11 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         let mut problems = Vec::new();
         // Before the routes: without routing rules, the routes for replies would be in the main table and redirect all
         // traffic into the tunnels.
-        let rule =
-            if tunnels { Some(client_ip::ensure(&handle, IpVersion::V4).await) } else { None };
+        let rule = if tunnels {
+            Some(client_ip::ensure(&handle, AddressFamily::Inet).await)
+        } else {
+            None
+        };
         let replies = matches!(rule, Some(Ok(())));
         problems.extend(rule.and_then(Result::err));
         problems.extend(routes::ensure(&handle, intent, index, mode, replies).await?);

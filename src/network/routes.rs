@@ -7,14 +7,15 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
+use nix::libc::NETLINK_ROUTE;
 use rtnetlink::packet_core::Parseable;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{Handle, RouteMessageBuilder};
 
-use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, failed, find_attribute};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, failed, find_attribute, list_routes};
 use super::{BRIDGE_PREFIX, DEVICE, NetworkError};
 use crate::overlay::DEVICE as TUN;
 use muster_model::NetworkIntent;
@@ -159,7 +160,7 @@ async fn add(
     route: &Route,
     host: Option<IpAddr>,
 ) -> Result<(), NetworkError> {
-    let mut message = RouteMessageBuilder::<Ipv4Addr>::new()
+    let mut message = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(network.network(), network.prefix_len())
         .table_id(table.into())
         .protocol(PROTOCOL);
@@ -175,7 +176,7 @@ async fn add(
     if let Some(source) = route.source {
         message = message.pref_source(source);
     }
-    let added = handle.route().add(message.build()).replace().execute().await;
+    let added = handle.route().replace(message.build()).execute().await;
     added.map_err(failed(match host {
         Some(host) => format!("route `{network}` through the host at `{host}`"),
         None => format!("add the route to `{network}`"),
@@ -186,7 +187,8 @@ async fn add(
 async fn check_next_hop(handle: &Handle, host: Ipv4Addr) -> Result<(), NetworkError> {
     let refused = |reason: String| NetworkError::NextHop { host: IpAddr::V4(host), reason };
     let request = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(host, 32).build();
-    let answers: Result<Vec<_>, _> = handle.route().get(request).execute().try_collect().await;
+    let request = handle.route().lookup(request).map_err(failed("look up a route"))?;
+    let answers: Result<Vec<_>, _> = request.execute().try_collect().await;
     let Ok(answers) = answers else {
         return Err(refused("this machine has no route to it".to_owned()));
     };
@@ -206,10 +208,7 @@ async fn check_next_hop(handle: &Handle, host: Ipv4Addr) -> Result<(), NetworkEr
 
 /// Returns all IPv4 routes with our protocol number.
 async fn managed_routes(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
-    let everything = RouteMessageBuilder::<Ipv4Addr>::new().build();
-    let routes = handle.route().get(everything).execute();
-    let ours = routes.try_filter(|message| std::future::ready(is_managed(message)));
-    ours.try_collect().await.map_err(failed("list the routes"))
+    Ok(list_routes(handle, AddressFamily::Inet).await?.into_iter().filter(is_managed).collect())
 }
 
 fn is_managed(message: &RouteMessage) -> bool {

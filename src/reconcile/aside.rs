@@ -163,7 +163,7 @@ impl SetAsideVolume {
 /// Returns the original and the time in a name such as `shop_data.old-20260621-143000`.
 pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
     let (original, time) = name.rsplit_once(INFIX)?;
-    let at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?;
+    let at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned_datetime(TimeZone::UTC).ok()?;
     Some((original, WallSeconds(u64::try_from(at.timestamp().as_second()).ok()?)))
 }
 

@@ -109,7 +109,7 @@ pub enum TlsPolicy {
 
 impl TlsPolicy {
     fn config(self) -> Result<ClientConfig, rustls::Error> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::crypto::provider();
         let builder =
             ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let builder = match self {
@@ -136,7 +136,7 @@ pub fn parse_retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duratio
         return Some(Duration::from_secs(seconds));
     }
     let date = DateTimeParser::new().parse_timestamp(value).ok()?;
-    SystemTime::from(date).duration_since(now).ok()
+    SystemTime::try_from(date).ok()?.duration_since(now).ok()
 }
 
 /// Starts TLS on a connection to `host`.

@@ -1,6 +1,7 @@
 //! Shared by all parts of the agent that perform I/O: settings, supervised tasks, logging, HTTP and subprocesses.
 
 pub mod config;
+pub mod crypto;
 #[cfg(target_os = "linux")]
 pub mod detached;
 pub mod http_client;

@@ -124,7 +124,8 @@ impl Storage {
         for Labelled { name, app, .. } in self.folders.all() {
             let measure = move |_: &Folders, path: &str| {
                 let has_time = || with_size && Instant::now() < deadline;
-                Ok(Some(disk_usage_while(path.as_ref(), has_time).bytes).filter(|_| has_time()))
+                let usage = disk_usage_while(path.as_ref(), has_time);
+                Ok(has_time().then_some(usage.bytes))
             };
             let size = self.on_folder(&name, measure).await?;
             let containers = self.volume_users(&name).await?;

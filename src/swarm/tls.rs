@@ -16,8 +16,9 @@ mod verifier;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use muster_runtime::crypto::provider;
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -196,12 +197,8 @@ pub(super) fn join_client(verifier: Arc<PinVerifier>) -> Result<rustls::ClientCo
     Ok(config)
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
 fn algorithms() -> WebPkiSupportedAlgorithms {
-    ring::default_provider().signature_verification_algorithms
+    provider().signature_verification_algorithms
 }
 
 /// Returns true if `signature` over `message` was made with this Ed25519 key.

@@ -559,8 +559,8 @@ impl Shared {
     pub(super) async fn send_to_agent(
         &self,
         incoming: Incoming,
-    ) -> Result<(), mpsc::error::SendError<Incoming>> {
-        self.incoming.send(incoming).await
+    ) -> Result<(), mpsc::error::SendError<()>> {
+        self.incoming.reserve().await.map(|permit| permit.send(incoming))
     }
 
     /// Returns true if the host or operator was removed.

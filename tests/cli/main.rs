@@ -1,8 +1,6 @@
 //! The real binary: exit code, standard output and standard error of whole commands, alone and
 //! against a fake agent on a unix socket.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod access;
 mod apps;
 mod autostart;

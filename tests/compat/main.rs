@@ -4,8 +4,6 @@
 //! The releases themselves wrote the tables (`released.sh record`) and the state (`state.sh`) in `releases`. Never edit
 //! them by hand. If a test reports a missing line, this version breaks something: fix the program.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod facts;
 #[path = "../cli/harness.rs"]
 #[allow(dead_code, reason = "it is made for the tests of the command line, and has more")]

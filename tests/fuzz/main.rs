@@ -4,8 +4,6 @@
 //! `found/<target>/*` are the inputs; a file's name says what was wrong. `make fuzz TARGET=load
 //! SECONDS=60` looks for more.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop at a broken fixture")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -4,8 +4,6 @@
 //! `expected.txt`; warnings of a project that loads are in `warnings.txt`. `MUSTER_BLESS=1` writes
 //! what is found.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop at a broken fixture")]
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;

@@ -12,8 +12,6 @@
 //!   slice 10.208.0.0/20
 //! ```
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test, and says where")]
-
 mod client_ip;
 mod connect_retry;
 mod lab;

@@ -4,8 +4,6 @@
 //! in the same way, unless `muster check` has said why not. Half of the requests reach muster through a trusted proxy,
 //! which must make no difference. `make proxies SEEDS=500 SEED=1` runs more seeds.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod backends;
 mod caddy;
 mod caddy_labels;

@@ -4,11 +4,7 @@
 //! Each run is decided by its seed alone; a failing run prints the command that replays it. After
 //! every event the `invariants` must hold.
 
-#![expect(
-    clippy::print_stdout,
-    clippy::unwrap_used,
-    reason = "a run says what it met and how to replay it; a broken simulator should panic"
-)]
+#![expect(clippy::print_stdout, reason = "a run prints what it found and how to replay it")]
 
 mod data;
 mod endpoint_removal;

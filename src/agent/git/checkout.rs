@@ -143,7 +143,7 @@ impl<'a> Checkout<'a> {
         };
         let (age_keys, known) = self.agent.cluster()?.core.query(stored).await?;
         let former = folder(&self.agent.config.data_dir).with_file_name(FORMER_FOLDER);
-        let (top, former) = (Some(self.folder.join(TOP)), Some(former).filter(|_| !confined));
+        let (top, former) = (Some(self.folder.join(TOP)), (!confined).then_some(former));
         let job = CheckoutJob {
             root,
             jail: None,

@@ -124,7 +124,6 @@ impl SkipArgs {
 }
 
 pub(crate) async fn run(args: ConfigArgs, global: ProjectArgs, context: &Context) -> CliResult {
-    let ConfigArgs { dry_run: _, .. } = args;
     let digests = [
         (args.resolve_image_digests, "--resolve-image-digests"),
         (args.lock_image_digests, "--lock-image-digests"),

@@ -113,29 +113,29 @@ impl<'r> Builder<'r> {
     fn on_event(&mut self, event: Event<'_>, span: granit_parser::Span) -> Flow {
         let at = self.span(&span);
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 self.n_written += 1;
                 let core = tag.as_ref().and_then(|tag| tag.core_suffix().map(str::to_owned));
                 let tag = merge_tag(tag.as_deref());
                 let kind = match (style, core.as_deref()) {
                     (_, Some("str")) => Kind::Text,
-                    (ScalarStyle::Plain, _) | (_, Some(_)) => resolve_plain(&text),
+                    (ScalarStyle::Plain { .. }, _) | (_, Some(_)) => resolve_plain(&text),
                     (_, None) => Kind::Text,
                 };
                 let value = Value::Scalar(Scalar { text: text.into_owned(), kind });
                 let node = Node { value, span: at, tag };
                 self.add_node(AnchoredNode { node, n_nodes: 1, height: 0 }, anchor)
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 self.begin(at, merge_tag(tag.as_deref()), anchor, Items::List(Vec::new()))
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 let items = Items::Map { map: Map::new(), key: None, merge: None };
                 self.begin(at, merge_tag(tag.as_deref()), anchor, items)
             }
-            Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(id) => self.alias(id, at),
-            Event::UnresolvedAlias(name) => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end(),
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, at),
+            Event::UnresolvedAlias { name, .. } => {
                 let error = self.report.error(at, format!("alias `*{name}` has no anchor"));
                 drop(error.hint(format!("define the anchor `&{name}` before it")));
                 // A mapping, because `<<` would report any other value.

@@ -349,7 +349,7 @@ pub(super) async fn start(
 
 async fn start_named(daemon: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
     let _permit = postgres::claim(daemon, id).await?;
-    let start = |docker: Docker| async move { docker.start_container(id, None).await };
+    let start = |docker: Docker| async move { docker.start_container(id, None).await.map(drop) };
     daemon.call(&format!("start container `{name}`"), START_TIMEOUT, start).await
 }
 

@@ -17,7 +17,8 @@ use bollard::Docker;
 use bollard::errors::Error::JsonDataError;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::{
-    CreateImageOptions, ImportImageOptions, ListImagesOptions, TagImageOptions,
+    CreateImageOptions, ExportImageOptions, ImportImageOptions, InspectImageOptions,
+    ListImagesOptions, TagImageOptions,
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -73,7 +74,7 @@ async fn find_by_name(
         let name = &known;
         let answer = daemon
             .call(&format!("inspect image `{reference}`"), QUERY_TIMEOUT, |docker| async move {
-                match docker.inspect_image(name).await {
+                match docker.inspect_image(name, None::<InspectImageOptions>).await {
                     // Docker 28 sends an empty `RootFS` for an incomplete image, which bollard rejects.
                     Err(JsonDataError { message, .. }) if message.contains("field `Type`") => {
                         Ok(ImageInspect::default())
@@ -228,7 +229,7 @@ pub(super) fn save(
                 return drop(sender.send(Err(error)).await);
             }
         };
-        let mut chunks = pin!(session.docker.export_image(&saved));
+        let mut chunks = pin!(session.docker.export_image(&saved, None::<ExportImageOptions>));
         loop {
             let item = match timeout(STALL_TIMEOUT, chunks.next()).await {
                 Err(_) => Err(stalled(&action)),

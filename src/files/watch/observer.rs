@@ -130,14 +130,8 @@ fn watch_error(folder: &Path, error: &notify::Error) -> FileError {
             "raise the limit with `sudo sysctl fs.inotify.max_user_watches=1048576`, or \
                      exclude folders with `ignore` in `develop.watch`",
         ),
-        ErrorKind::Generic(_)
-        | ErrorKind::Io(_)
-        | ErrorKind::PathNotFound
-        | ErrorKind::WatchNotFound
-        | ErrorKind::InvalidConfig(_) => {
-            FileError::user(format!("cannot watch `{folder}`: {error}"))
-                .hint("exclude it with `ignore` in `develop.watch`, or in `.dockerignore`")
-        }
+        _ => FileError::user(format!("cannot watch `{folder}`: {error}"))
+            .hint("exclude it with `ignore` in `develop.watch`, or in `.dockerignore`"),
     }
 }
 

@@ -12,7 +12,7 @@ use tower_http::compression::predicate::{Predicate, SizeAbove};
 use crate::body::ResponseBody;
 
 /// Minimum size in bytes. Compressing smaller responses saves little.
-const SIZE_MIN: u16 = 1024;
+const SIZE_MIN: u64 = 1024;
 /// Compressible types besides `text/*`, `*+json` and `*+xml`. Others, such as images, are usually compressed already.
 const COMPRESSIBLE_TYPES: [&str; 8] = [
     "application/javascript",

@@ -170,7 +170,7 @@ fn body(
 ) -> Body {
     let selector = LabelSelector { match_labels: labels };
     let update = UpdatePolicy::from_service(&unit.service);
-    let replicas = Some(replicas(&unit.service)).filter(|_| !unit.is_autoscaled());
+    let replicas = (!unit.is_autoscaled()).then(|| replicas(&unit.service));
     match kind {
         Kind::Deployment => {
             let mut ports = template.spec.containers.iter().flat_map(|container| &container.ports);

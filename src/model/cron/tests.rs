@@ -193,6 +193,12 @@ fn clock_jump_fires_once_and_correction_suppresses_nothing() {
     assert_eq!(late, Some(Due { at: WallSeconds(7_200), missed: true }));
 }
 
+#[test]
+fn stored_schedule_with_an_empty_list_entry_stays_due() {
+    let next = |text| Times::of(&schedule(text, None)).unwrap().after(REFERENCE_TIME);
+    assert_eq!(next("0 3 * * 1,"), next("0 3 * * 1"));
+}
+
 proptest! {
     /// Hosts with an older version use the parser's search.
     #[test]
@@ -205,12 +211,12 @@ proptest! {
     ) {
         let text = format!("{time} {date}");
         let times = Times::of(&schedule(&text, Some(zone))).unwrap();
-        let zone = TimeZoneDatabase::bundled().get(zone).unwrap();
-        let start = Timestamp::from_second(1_800_000_000).unwrap();
+        let zone = croner_jiff::tz::TimeZoneDatabase::bundled().get(zone).unwrap();
+        let start = croner_jiff::Timestamp::from_second(1_800_000_000).unwrap();
         let change = zone.following(start).nth(n_changes).map_or(start, |it| it.timestamp());
-        let now = Timestamp::from_second(change.as_second() + shift).unwrap().to_zoned(zone);
+        let now = (change + croner_jiff::SignedDuration::from_secs(shift)).to_zoned(zone);
         let cron: croner::Cron = text.parse().unwrap();
-        let seconds = |at: &jiff::Zoned| WallSeconds(at.timestamp().as_second() as u64);
+        let seconds = |at: &croner_jiff::Zoned| WallSeconds(at.timestamp().as_second() as u64);
         let next = cron.find_next_occurrence(&now, false).unwrap();
         prop_assert_eq!(times.after(seconds(&now)), Some(seconds(&next)));
         prop_assert_eq!(times.until(seconds(&next)), Some(seconds(&next)));

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -147,7 +147,7 @@ fn format_combined(access: &Access, time: Timestamp) -> String {
         text.as_deref().map_or_else(|| "-".to_owned(), |text| text.replace(['"', '\\'], "?"))
     };
     let Access { client, method, path, protocol, status, bytes, host, ms, .. } = access;
-    let time = Zoned::new(time, TimeZone::system()).strftime(TIME_FORMAT).to_string();
+    let time = ZonedDateTime::new(time, TimeZone::system()).strftime(TIME_FORMAT).to_string();
     let (user, referer, agent) = (text(&access.user), text(&access.referer), text(&access.agent));
     format!(
         "{client} - {user} [{time}] \"{method} {path} HTTP/{protocol}\" {status} {bytes} \

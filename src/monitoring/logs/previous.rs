@@ -14,7 +14,7 @@ pub async fn read(
     query: &LogsQuery,
     host: &str,
     to: &mpsc::Sender<LogLine>,
-) -> Result<(), mpsc::error::SendError<LogLine>> {
+) -> Result<(), mpsc::error::SendError<()>> {
     while let Some(first) = parts.first() {
         let container = first.container.clone();
         let since = query.since.max(query.resume.get(&container).copied()).unwrap_or_default();
@@ -33,7 +33,7 @@ pub async fn read(
                 let container = query.notes.then(|| container.clone());
                 let line = LogLine { replica, host, stderr, line, container };
                 match query.tail {
-                    None => to.send(line).await?,
+                    None => to.reserve().await?.send(line),
                     Some(tail) => {
                         last.push_back(line);
                         last.drain(..last.len().saturating_sub(tail as usize));
@@ -42,7 +42,7 @@ pub async fn read(
             }
         }
         for line in last {
-            to.send(line).await?;
+            to.reserve().await?.send(line);
         }
     }
     Ok(())

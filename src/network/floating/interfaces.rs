@@ -10,11 +10,11 @@ use futures_util::TryStreamExt;
 use ipnet::IpNet;
 use rtnetlink::Handle;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressHeaderFlags, AddressMessage,
 };
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
 
-use crate::netlink::{failed, with_handle};
+use crate::netlink::{failed, list_addresses, with_handle};
 use crate::{NetworkError, is_internal};
 use muster_model::FloatingLink;
 
@@ -50,7 +50,7 @@ pub(crate) fn is_floating(message: &AddressMessage) -> bool {
         && !flags.contains(AddressHeaderFlags::Permanent)
         && subnet(message).is_some_and(|net| {
             net.prefix_len() == net.max_prefix_len()
-                && (net.addr().is_ipv4() || flags.contains(AddressHeaderFlags::Nodad))
+                && (net.addr().is_ipv4() || flags.contains(AddressHeaderFlags::NoDad))
         })
 }
 
@@ -65,14 +65,10 @@ pub(crate) fn subnet(message: &AddressMessage) -> Option<IpNet> {
     IpNet::new(found.min()?.1, message.header.prefix_len).ok()
 }
 
-async fn list(handle: &Handle) -> Result<Vec<AddressMessage>, NetworkError> {
-    handle.address().get().execute().try_collect().await.map_err(failed("list the addresses"))
-}
-
 pub(super) async fn locate(address: IpAddr) -> Result<Location, NetworkError> {
     with_handle(|handle| async move {
         let (mut assigned, mut candidates, mut reserved) = (Vec::new(), Vec::new(), None);
-        for message in list(&handle).await? {
+        for message in list_addresses(&handle).await? {
             let Some(net) = subnet(&message).filter(|net| net.contains(&address)) else { continue };
             let index = message.header.index;
             if is_floating(&message) {
@@ -93,12 +89,12 @@ pub(super) async fn locate(address: IpAddr) -> Result<Location, NetworkError> {
 
 /// Returns the name of an interface, and its MAC address if it is connected to a LAN.
 async fn describe(handle: &Handle, index: u32) -> Result<(String, Option<Mac>), NetworkError> {
-    let links = handle.link().get().match_index(index).execute().try_collect::<Vec<_>>().await;
+    let links = handle.link().dump().match_ifindex(index).execute().try_collect::<Vec<_>>().await;
     let (mut name, mut mac) = (String::new(), None);
     for link in links.map_err(failed("read an interface"))? {
         let flags = link.header.flags;
         let is_connected = flags.contains(LinkFlags::LowerUp | LinkFlags::Broadcast)
-            && !flags.contains(LinkFlags::Noarp);
+            && !flags.contains(LinkFlags::NoArp);
         for attribute in link.attributes {
             match attribute {
                 LinkAttribute::IfName(text) => name = text,
@@ -133,15 +129,15 @@ pub(super) async fn assign(
 ) -> Result<(), NetworkError> {
     with_handle(|handle| async move {
         let mut add =
-            handle.address().add(index, address, IpNet::from(address).prefix_len()).replace();
-        let mut lifetimes = CacheInfo::default();
+            handle.address().replace_ip(index, address, IpNet::from(address).prefix_len());
+        let mut lifetimes = AddressCacheInfo::default();
         lifetimes.ifa_valid = u32::try_from(lease.as_secs()).expect("a lease is a few seconds");
         let attributes = &mut add.message_mut().attributes;
         attributes.push(AddressAttribute::CacheInfo(lifetimes));
         if address.is_ipv6() {
             // The kernel's duplicate detection would find the previous holder.
             attributes
-                .push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+                .push(AddressAttribute::Flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute));
         }
         add.execute().await.map_err(failed(format!("add the address `{address}`")))
     })
@@ -151,7 +147,7 @@ pub(super) async fn assign(
 /// Removes floating addresses, selected by address and interface index.
 pub(super) async fn remove(is_selected: impl Fn(IpAddr, u32) -> bool) -> Result<(), NetworkError> {
     with_handle(|handle| async move {
-        for message in list(&handle).await? {
+        for message in list_addresses(&handle).await? {
             if is_floating(&message)
                 && subnet(&message).is_some_and(|net| is_selected(net.addr(), message.header.index))
             {

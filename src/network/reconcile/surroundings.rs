@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
 use ipnet::IpNet;
-use rtnetlink::RouteMessageBuilder;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType,
 };
@@ -14,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::floating::interfaces::subnet;
 use crate::listeners::has_foreign_listener;
-use crate::netlink::{failed, with_handle};
+use crate::netlink::{list_addresses, list_routes, with_handle};
 use crate::ruleset::egress::Surroundings;
 use crate::{NetworkError, has_ipv6};
 use muster_model::{NetworkIntent, Protocol, WEB_PORTS};
@@ -59,13 +58,11 @@ impl Observer {
 /// Returns the subnets of this host's addresses, and the subnets that a router or DHCP server has announced as on-link.
 async fn on_link_subnets() -> Result<BTreeSet<IpNet>, NetworkError> {
     with_handle(|handle| async move {
-        let addresses = handle.address().get().execute().try_collect::<Vec<_>>().await;
-        let addresses = addresses.map_err(failed("list the addresses"))?;
+        let addresses = list_addresses(&handle).await?;
         let mut all: Vec<IpNet> = addresses.iter().filter_map(subnet).collect();
-        let ipv6 = has_ipv6().then(|| RouteMessageBuilder::<Ipv6Addr>::new().build());
-        for family in ipv6.into_iter().chain([RouteMessageBuilder::<Ipv4Addr>::new().build()]) {
-            let routes = handle.route().get(family).execute().try_collect::<Vec<_>>().await;
-            all.extend(routes.map_err(failed("list the routes"))?.iter().filter_map(on_link));
+        let ipv6 = has_ipv6().then_some(AddressFamily::Inet6);
+        for family in ipv6.into_iter().chain([AddressFamily::Inet]) {
+            all.extend(list_routes(&handle, family).await?.iter().filter_map(on_link));
         }
         Ok(all.iter().filter(|it| it.prefix_len() >= PREFIX_LEN_MIN).map(IpNet::trunc).collect())
     })

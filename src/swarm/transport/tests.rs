@@ -260,15 +260,13 @@ async fn host_from_another_cluster_is_rejected() {
     }
     // A host also rejects a stranger that accepts everybody.
     let verifier = Arc::new(PinVerifier::new(a.identity.pin()));
-    let mut tls = rustls::ClientConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ))
-    .with_protocol_versions(&[&rustls::version::TLS13])
-    .unwrap()
-    .dangerous()
-    .with_custom_certificate_verifier(verifier)
-    .with_client_auth_cert(stranger.identity.chain(), stranger.identity.private_key())
-    .unwrap();
+    let mut tls = rustls::ClientConfig::builder_with_provider(muster_runtime::crypto::provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_auth_cert(stranger.identity.chain(), stranger.identity.private_key())
+        .unwrap();
     tls.alpn_protocols = vec![ALPN_MEMBER.to_vec()];
     let reason = close_reason(tls, &a).await;
     assert!(is_rejection(&reason), "{reason:?}");

@@ -164,7 +164,7 @@ fn spread_app_is_named_with_the_move_that_joins_it() {
             let mut one = mounting(&[volume(name)]);
             one.placement.data_host = Some(host(index));
             let here = constraint("node.hostname", &format!("name{index}"));
-            one.placement.constraints.extend(Some(here).filter(|_| index == 1 || is_constrained));
+            one.placement.constraints.extend((index == 1 || is_constrained).then_some(here));
             one
         };
         let cluster =

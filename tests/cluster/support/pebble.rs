@@ -124,9 +124,11 @@ pub(crate) fn serve_names(site: Ipv4Addr, folder: &Path) -> SocketAddr {
                 let name = query.name().to_ascii().trim_end_matches('.').to_ascii_lowercase();
                 let data = match query.query_type() {
                     RecordType::A => Some(RData::A(A(site))),
-                    RecordType::TXT => std::fs::read_to_string(folder.join(name))
-                        .ok()
-                        .map(|text| RData::TXT(TXT::new(vec![text.trim().to_owned()]))),
+                    RecordType::TXT => {
+                        std::fs::read_to_string(folder.join(name)).ok().map(|text| {
+                            RData::TXT(TXT::try_from(text.trim().to_owned()).expect("it is short"))
+                        })
+                    }
                     _ => None,
                 };
                 let record = |data| Record::from_rdata(query.name().clone(), 0, data);

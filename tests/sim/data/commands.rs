@@ -148,7 +148,7 @@ impl Model {
         let input = LocateInput {
             view: &view,
             revision: &revision,
-            here: Some(view.me).filter(|_| command == "up" && self.setup.shared.is_folder()),
+            here: (command == "up" && self.setup.shared.is_folder()).then_some(view.me),
             folder: None,
             found: &found,
         };

@@ -103,7 +103,7 @@ pub(crate) fn created(replica: &ReplicaView, now: WallSeconds) -> WallSeconds {
 pub(crate) fn date(at: WallSeconds) -> String {
     let seconds = i64::try_from(at.0).unwrap_or(i64::MAX);
     let time = jiff::Timestamp::from_second(seconds).unwrap_or_default();
-    let time = time.to_zoned(jiff::tz::TimeZone::system());
+    let time = time.to_zoned_datetime(jiff::tz::TimeZone::system());
     time.strftime("%Y-%m-%d %H:%M:%S %z %Z").to_string()
 }
 

@@ -186,7 +186,7 @@ fn container_state(state: &State) -> ContainerState {
         Status::RUNNING => ContainerState::Running,
         Status::PAUSED => ContainerState::Paused,
         Status::RESTARTING | Status::REMOVING | Status::STOPPING => ContainerState::Changing,
-        Status::EXITED => ContainerState::Exited {
+        Status::EXITED | Status::STOPPED => ContainerState::Exited {
             code: state.exit_code.unwrap_or_default(),
             oom_killed: state.oom_killed.unwrap_or_default(),
         },

@@ -181,7 +181,7 @@ fn build_options(build: BuildImage) -> BuildImageOptions {
         pull: pull.then(|| "1".to_owned()),
         nocache: no_cache,
         networkmode: network,
-        shmsize: shm_size,
+        shmsize: shm_size.map(i64::from),
         rm: true,
         forcerm: true,
         ..BuildImageOptions::default()
