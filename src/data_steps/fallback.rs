@@ -9,38 +9,47 @@ use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::standby::work::lost_copy;
 use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
 
-/// Stops offering the fallbacks of which somebody has emptied a volume or folder.
-pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
+/// Number of files per volume that the periodic check looks for. A failover counts all files.
+const POLLED_FILES_MAX: u64 = 1000;
+
+/// Stops offering the fallbacks from which somebody has deleted files.
+pub async fn withdraw_damaged(host: &impl Host) -> Result<(), Failure> {
     let read = |core: &Core| Some(core.state().standbys_of(core.me())?.fallbacks.clone());
     for (name, fallback) in host.query(read).await?.unwrap_or_default() {
         for volume in &fallback.volumes {
+            let check = || has_lost_files(host, volume, &fallback, POLLED_FILES_MAX);
             // Another step may be renaming the files, so only a check under the lock counts.
-            if is_emptied(host, volume, &fallback).await?
+            if check().await?
                 && let Ok(_lock) = host.lock(volume, Duration::ZERO).await
-                && is_emptied(host, volume, &fallback).await?
+                && check().await?
             {
-                tracing::warn!(volume, "the files from before the move are gone");
-                host.report(StandbyEvent::FallbackEmptied(name.clone())).await?;
+                withdraw(host, &name, volume).await?;
             }
         }
     }
     Ok(())
 }
 
-/// Returns true if a volume or folder had files when it moved, and its disk no longer has any.
-async fn is_emptied(host: &impl Host, name: &str, fallback: &StandbyCopy) -> Result<bool, Failure> {
-    if fallback.empty.contains(name) {
-        return Ok(false);
-    }
+async fn withdraw(host: &impl Host, fallback: &str, volume: &str) -> Result<(), Failure> {
+    tracing::warn!(volume, "files from before the move are missing");
+    host.report(StandbyEvent::FallbackDamaged(fallback.to_owned())).await
+}
+
+/// Returns true if the disk of a volume or folder has fewer of its files than it had at the move, and fewer than `limit`.
+async fn has_lost_files(
+    host: &impl Host,
+    name: &str,
+    fallback: &StandbyCopy,
+    limit: u64,
+) -> Result<bool, Failure> {
+    let mut n_missing = fallback.n_files.get(name).map_or(0, |count| limit.min(*count));
     let aside = last_moved(host, name).await?.filter(|old| old.at >= fallback.at);
     for place in aside.map(|old| old.name()).into_iter().chain([name.to_owned()]) {
-        if host.exists(&place).await?
-            && host.content(Place::Volume(&place)).await? == Content::Files
-        {
-            return Ok(false);
+        if n_missing > 0 && host.exists(&place).await? {
+            n_missing -= host.count_files(&place, n_missing).await?;
         }
     }
-    Ok(!host.lacks_disk(name).await?)
+    Ok(n_missing > 0 && !host.lacks_disk(name).await?)
 }
 
 /// Makes the old files the volumes again.
@@ -51,7 +60,8 @@ pub(crate) async fn install(
     fallback: &StandbyCopy,
 ) -> Result<(), Failure> {
     for name in promotion.volumes.values().map(|spec| &spec.name) {
-        if is_emptied(host, name, fallback).await? {
+        if has_lost_files(host, name, fallback, u64::MAX).await? {
+            withdraw(host, &promotion.copy, name).await?;
             return Err(lost_copy(name));
         }
     }

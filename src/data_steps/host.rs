@@ -38,7 +38,7 @@ pub enum Content {
 pub struct StoredCopy {
     /// The copy's state after the last update.
     pub state: StandbyCopy,
-    /// The parts that have not changed since.
+    /// The parts that are still in place, with all their files.
     pub present: BTreeSet<String>,
 }
 
@@ -86,6 +86,13 @@ pub trait Host: Sync {
 
     /// Reports what `place` contains. Fails if its volume does not exist.
     fn content(&self, place: Place<'_>) -> impl Future<Output = Result<Content, Failure>> + Send;
+
+    /// Counts the files in a volume, up to `limit`. Fails if the volume does not exist.
+    fn count_files(
+        &self,
+        volume: &str,
+        limit: u64,
+    ) -> impl Future<Output = Result<u64, Failure>> + Send;
 
     /// Returns the containers that mount a volume and have not stopped.
     fn users(&self, name: &str) -> impl Future<Output = Result<BTreeSet<String>, Failure>> + Send;

@@ -1,6 +1,6 @@
 //! The steps of a move. [`muster_logic::volumes::moves`] decides which one is due.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::host::{Content, Host, Place, request};
@@ -9,6 +9,7 @@ use muster_docker::CreateVolume;
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::moves::{self, Step, Task};
+use muster_logic::volumes::standby::fallback::protected_items;
 use muster_model::{Container, Failure, SetMove, is_path_name};
 
 /// Attempts at a step before the move is cancelled. The volume's services may be down meanwhile.
@@ -48,7 +49,7 @@ async fn take<H: Host>(host: &H, task: &Task, locks: &mut Vec<H::Lock>) -> Resul
     let Task { step, set } = task;
     if *step == Step::Stop {
         await_release(host, task).await?;
-        return note_empty_items(host, set).await;
+        return count_files(host, set).await;
     }
     let volumes = volumes(set);
     for volume in &volumes[locks.len()..] {
@@ -117,17 +118,19 @@ async fn await_release(host: &impl Host, task: &Task) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Records which items have no files, so that they are not mistaken for old files that somebody has deleted.
-async fn note_empty_items(host: &impl Host, set: &SetMove) -> Result<(), Failure> {
-    let mut empty = BTreeSet::new();
-    for name in set.names() {
+/// Counts the files of the items that stay behind as a fallback, so that the host notices if somebody deletes some.
+async fn count_files(host: &impl Host, set: &SetMove) -> Result<(), Failure> {
+    let moving = set.clone();
+    let names = host.query(move |core| protected_items(&core.view(), &moving)).await?;
+    let mut n_files = BTreeMap::new();
+    for name in names {
         // The final sync reports data that cannot be read.
-        if host.content(Place::Volume(name)).await.is_ok_and(|found| found != Content::Files) {
-            empty.insert(name.clone());
+        if let Ok(count) = host.count_files(&name, u64::MAX).await {
+            n_files.insert(name, count);
         }
     }
-    if empty != set.empty {
-        host.report(StandbyEvent::FoundEmpty(set.id, empty)).await?;
+    if n_files != set.n_files {
+        host.report(StandbyEvent::Counted(set.id, n_files)).await?;
     }
     Ok(())
 }

@@ -60,20 +60,23 @@ async fn install(
     report: &HostStandbys,
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
-    let first = promotion.volumes.values().next().map_or(copy, |spec| &spec.name);
-    let lost = || lost_copy(first);
+    let names = || promotion.volumes.values().map(|spec| &spec.name);
+    let lost = || lost_copy(names().next().unwrap_or(copy));
     let (stored, number) = (host.stored_copy(copy).await?.ok_or_else(lost)?, promotion.number);
+    // Nothing changes unless all parts are there.
+    for name in names().filter(|name| !stored.present.contains(*name)) {
+        if !is_installed(host, report, (copy, name), number).await? {
+            return Err(lost_copy(name));
+        }
+    }
     for (database, problem) in host.install_logs(copy, &stored).await? {
         let replayed = SyncEvent::Replayed(database, Replay { number, at: promotion.at, problem });
         host.report(StandbyEvent::Sync(replayed)).await?;
     }
-    let StoredCopy { state, mut present } = stored;
+    let StoredCopy { state, present } = stored;
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
-        if !present.remove(name) {
-            if !is_installed(host, report, (copy, name), number).await? {
-                return Err(lost());
-            }
+        if !present.contains(name) {
             host.adopt(name).await?;
             continue;
         }
@@ -100,7 +103,7 @@ async fn install(
         tracing::info!(volume = name, "the volume failed over to its copy on this host");
     }
     // The rest may be all that is left of an app that does not run.
-    for volume in &present {
+    for volume in state.volumes.iter().filter(|volume| names().all(|name| name != *volume)) {
         host.set_content_aside(
             (volume, Place::Part { copy, volume }),
             Reason::HostLost,

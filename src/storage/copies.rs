@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::aside::{self, Reason};
@@ -14,7 +14,7 @@ use crate::storage::{PART_APP, Storage, find};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::volumes::standby::SUFFIX;
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
-use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
+use muster_sync::{Journal, Likeness, Mark, Pass, Progress, Summary};
 
 /// Key of volumes with standby copies. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
@@ -173,16 +173,25 @@ impl CopyLocation {
     /// no complete part is left. Changes nothing, because a disk may only be mounted late.
     pub async fn present(&self) -> Result<Option<StandbyCopy>, String> {
         let this = self.clone();
-        blocking(move || this.read_present()).await
+        blocking(move || this.parts_where(Summary::is_present)).await
     }
 
-    fn read_present(&self) -> io::Result<Option<StandbyCopy>> {
+    /// Like [`Self::present`], but also leaves out the parts that have lost files. Lists all their folders.
+    pub async fn intact(&self) -> Result<Option<StandbyCopy>, String> {
+        let this = self.clone();
+        blocking(move || this.parts_where(Summary::is_complete)).await
+    }
+
+    fn parts_where(
+        &self,
+        check: fn(&Summary, &Path) -> io::Result<bool>,
+    ) -> io::Result<Option<StandbyCopy>> {
         let Some(summary) = muster_sync::summary(&self.root, &self.journal)? else {
             return Ok(None);
         };
         let mut copy: StandbyCopy = serde_json::from_str(&summary.note)?;
         for volume in std::mem::take(&mut copy.volumes) {
-            copy.volumes.extend(summary.is_present(&self.part(&volume))?.then_some(volume));
+            copy.volumes.extend(check(&summary, &self.part(&volume))?.then_some(volume));
         }
         Ok(Some(copy).filter(|copy| !copy.volumes.is_empty()))
     }
@@ -200,7 +209,7 @@ impl CopyLocation {
                 }
                 note => note?,
             };
-            let present = this.read_present()?;
+            let present = this.parts_where(Summary::is_present)?;
             let remaining = present.as_ref().map(serde_json::to_string).transpose()?;
             if remaining != note {
                 muster_sync::set_note(&this.journal, remaining)?;

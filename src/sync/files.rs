@@ -121,6 +121,19 @@ pub(crate) fn count_files(root: &File, path: &Path, limit: u64) -> io::Result<u6
     if count < limit { walked.map(|()| count) } else { Ok(limit) }
 }
 
+/// Counts the files in a folder, up to `limit`. A single file counts as one, and a missing path as none.
+///
+/// # Errors
+///
+/// If a folder cannot be read.
+pub fn n_files(path: &Path, limit: u64) -> io::Result<u64> {
+    let count = || match if_exists(open_source(path))? {
+        Some(root) if root.metadata()?.is_dir() => count_files(&root, Path::new(""), limit),
+        found => Ok(found.map_or(0, |_| limit.min(1))),
+    };
+    count().map_err(error_context("read", path))
+}
+
 /// Returns true if a file is on a FUSE file system, such as mergerfs or a user share of Unraid.
 pub(crate) fn is_on_fuse(file: &File) -> io::Result<bool> {
     const FUSE_SUPER_MAGIC: rustix::fs::FsWord = 0x6573_5546;

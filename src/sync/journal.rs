@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use self::losses::Replacement;
+pub(crate) use self::state::set_counts;
 use self::state::{STEPS_FILE, State, TEMP_SUFFIX, has_entries, rename};
 pub use self::state::{Summary, set_note, summary};
 use crate::draft::{Draft, Drafts, StoredBlock};
@@ -371,7 +372,8 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
                 let marks = copies.iter().map(mark).collect::<io::Result<_>>()?;
                 copies.retain(|copy| has_entries(&root.join(&copy.0)).unwrap_or(true));
                 let filled = copies.into_iter().collect();
-                return Ok(State { note, unsure: serde_json::from_slice(&bytes)?, filled, marks });
+                let unsure = serde_json::from_slice(&bytes)?;
+                return Ok(State { note, unsure, filled, marks, counts: Vec::new() });
             }
         }
     }

@@ -92,6 +92,11 @@ impl<'a> Host for LocalHost<'a> {
         Ok(if exists { Content::Empty } else { Content::Gone })
     }
 
+    async fn count_files(&self, volume: &str, limit: u64) -> Result<u64, Failure> {
+        let folder = self.folder(Place::Volume(volume)).await?;
+        Ok(blocking(move || muster_sync::n_files(&folder, limit)).await?)
+    }
+
     async fn users(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
         Ok(self.storage().volume_users(name).await?)
     }
@@ -173,7 +178,7 @@ impl<'a> Host for LocalHost<'a> {
             return Ok(None);
         };
         let Some(state) = location.complete().await? else { return Ok(None) };
-        let present = location.present().await?.map(|copy| copy.volumes).unwrap_or_default();
+        let present = location.intact().await?.map(|copy| copy.volumes).unwrap_or_default();
         Ok(Some(StoredCopy { state, present }))
     }
 

@@ -1,6 +1,6 @@
 //! Notes what this host does for standby copies, and what users ask for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Core, Effect, Now, SyncEvent};
@@ -35,10 +35,10 @@ pub enum StandbyEvent {
     Arrived(String),
     /// The host has finished a [task](Core::move_tasks) of a move, or failed for this reason.
     MoveStep((RequestId, Step), Result<(), String>),
-    /// The host is about to seal the data of a move, of which these items have no files.
-    FoundEmpty(RequestId, BTreeSet<String>),
-    /// Somebody has emptied a part of the fallback with this name.
-    FallbackEmptied(String),
+    /// The host is about to seal the data of a move, and has counted the files of these items.
+    Counted(RequestId, BTreeMap<String, u64>),
+    /// Somebody has deleted files of the fallback with this name.
+    FallbackDamaged(String),
     /// The host has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
     /// The host has done or seen something for synchronous replication.
@@ -93,12 +93,12 @@ impl Core {
             StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),
             StandbyEvent::Snapshot(app, done) => _ = report.snapshots.insert(app, done),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
-            StandbyEvent::FoundEmpty(id, empty) => {
+            StandbyEvent::Counted(id, n_files) => {
                 if let Some(set) = report.moves.sets.iter_mut().find(|set| set.id == id) {
-                    set.empty = empty;
+                    set.n_files = n_files;
                 }
             }
-            StandbyEvent::FallbackEmptied(name) => _ = report.fallbacks.remove(&name),
+            StandbyEvent::FallbackDamaged(name) => _ = report.fallbacks.remove(&name),
             StandbyEvent::Cleared(volume, number) => _ = report.cleared.insert(volume, number),
             StandbyEvent::TookOver(volumes, number) => {
                 report.cleared.retain(|volume, _| !volumes.contains(volume));

@@ -38,9 +38,9 @@ pub struct SetMove {
     /// When the target got the last changes, by its clock. Only the target's entry has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<WallSeconds>,
-    /// The items that had no files when the source sealed them.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub empty: BTreeSet<String>,
+    /// The number of files that each item with standby copies had when the source sealed it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub n_files: BTreeMap<String, u64>,
     /// Why this host has abandoned the move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

@@ -154,16 +154,16 @@ pub struct StandbyCopy {
     /// The logs that the copy's host receives as well, by [database](crate::database_name).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub logs: BTreeMap<String, CopyLog>,
-    /// The volumes of a [fallback](HostStandbys::fallbacks) that had no files when they moved.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub empty: BTreeSet<String>,
+    /// The number of files that each volume of a [fallback](HostStandbys::fallbacks) had when it moved.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub n_files: BTreeMap<String, u64>,
 }
 
 impl StandbyCopy {
     /// Returns an empty copy of the volumes on a host, after `number` takeovers.
     pub fn new(volumes: BTreeSet<String>, from: HostId, at: WallSeconds, number: u64) -> Self {
-        let (size, sent, paused_ms, sequence, ids, logs, empty) = Default::default();
-        Self { volumes, from, at, number, size, sent, paused_ms, sequence, ids, logs, empty }
+        let (size, sent, paused_ms, sequence, ids, logs, n_files) = Default::default();
+        Self { volumes, from, at, number, size, sent, paused_ms, sequence, ids, logs, n_files }
     }
 }
 

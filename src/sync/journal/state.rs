@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::{error_context, if_exists, open_root};
+use crate::files::{error_context, if_exists, n_files, open_root};
 use crate::mark::{Likeness, Mark};
 use crate::open_beneath::path_of;
 use crate::wire::RelativePath;
@@ -32,6 +32,9 @@ pub(super) struct State {
     /// The mark of each copy. Older versions do not record them.
     #[serde(default)]
     pub(super) marks: Vec<(RelativePath, Mark)>,
+    /// The number of files in each copy. Added after an update, so a crash or an older version leaves none.
+    #[serde(default)]
+    pub(super) counts: Vec<(RelativePath, u64)>,
 }
 
 /// The state of copies after their last update.
@@ -41,9 +44,20 @@ pub struct Summary {
     pub note: String,
     filled: HashSet<PathBuf>,
     marks: HashMap<PathBuf, Mark>,
+    counts: HashMap<PathBuf, u64>,
 }
 
 impl Summary {
+    /// Like [`Self::is_present`], but also returns false if files have been deleted from the copy. Lists all its folders.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub fn is_complete(&self, copy: &Path) -> io::Result<bool> {
+        let expected = self.counts.get(copy).copied().unwrap_or_default();
+        Ok(self.is_present(copy)? && n_files(copy, expected)? == expected)
+    }
+
     /// Returns false if the folder of a copy has been deleted, emptied, replaced or rolled back since.
     ///
     /// # Errors
@@ -70,10 +84,19 @@ pub(super) fn has_entries(copy: &Path) -> io::Result<bool> {
 ///
 /// If it cannot be read.
 pub fn summary(root: &Path, at: &Path) -> io::Result<Option<Summary>> {
-    let Some(State { note, filled, marks, .. }) = State::load(at)? else { return Ok(None) };
+    let Some(State { note, filled, marks, counts, .. }) = State::load(at)? else { return Ok(None) };
     let filled = filled.iter().map(|copy| root.join(&copy.0)).collect();
     let marks = marks.into_iter().map(|(copy, mark)| (root.join(copy.0), mark)).collect();
-    Ok(Some(Summary { note, filled, marks }))
+    let counts = counts.into_iter().map(|(copy, count)| (root.join(copy.0), count)).collect();
+    Ok(Some(Summary { note, filled, marks, counts }))
+}
+
+/// Stores the number of files in each copy, unless the copies are incomplete.
+pub(crate) fn set_counts(at: &Path, counts: Vec<(RelativePath, u64)>) -> io::Result<()> {
+    let Some(state) = State::load(at)?.filter(|state| state.counts != counts) else {
+        return Ok(());
+    };
+    State { counts, ..state }.save(at).map_err(error_context("write", at))
 }
 
 /// Replaces the note about the copies. `None` declares them incomplete, and discards a journal that is not applied.

@@ -1,18 +1,18 @@
 //! The side of a session that has the copies.
 
 use std::io::{self, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::messages::{Checked, Command, Reply, Status, encode_paths, is_closed, write};
-use crate::files::{allocated_size, open_root};
-use crate::journal::Journal;
+use crate::files::{allocated_size, count_files, n_files, open_root};
+use crate::journal::{Journal, set_counts};
 use crate::pass::Pass;
 use crate::receive::Progress;
 use crate::record::{Findings, Listing};
 use crate::watch::Cursor;
-use crate::wire::{self, invalid};
+use crate::wire::{self, RelativePath, invalid};
 
 /// The time between two full scans is this multiple of the duration of a scan, within the bounds below. Full scans find
 /// what the watcher cannot see, and damage to the copy.
@@ -30,6 +30,9 @@ pub struct Position {
     pub size: u64,
     /// Whether `size` is from a scan, and so includes changes that the copy does not have yet.
     is_size_ahead: bool,
+    /// Number of files that the copy should have. `None` from a comparison of all files until [`record_counts`].
+    pub(super) n_files: Option<u64>,
+    pub(super) next_count: Option<Instant>,
     /// Why each update has to compare all files.
     pub unwatched: Option<String>,
 }
@@ -44,6 +47,57 @@ impl Position {
     pub fn size_after(&self, journal: &Journal) -> u64 {
         self.size + if self.is_size_ahead { 0 } else { journal.size_of(&self.copy) }
     }
+
+    /// Returns true if all files have to be compared, because the last scan is too old or the copy has lost files.
+    fn is_scan_due(&mut self) -> io::Result<bool> {
+        let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
+        if is_due(self.next_scan) {
+            return Ok(true);
+        }
+        match self.n_files.filter(|_| is_due(self.next_count)) {
+            Some(expected) => Ok(self.count()? < expected),
+            None => Ok(false),
+        }
+    }
+
+    /// Counts the files of the copy. This is much cheaper than a scan, so it is repeated sooner.
+    fn count(&mut self) -> io::Result<u64> {
+        let start = Instant::now();
+        let count = n_files(&self.copy, u64::MAX)?;
+        self.next_count = Some(Instant::now() + start.elapsed() * SCAN_INTERVAL_FACTOR);
+        Ok(count)
+    }
+
+    /// Returns the size and number of the files at some paths, as far as they are needed to keep the totals current.
+    fn measure(&self, paths: &[PathBuf]) -> io::Result<(u64, u64)> {
+        let (root, mut size, mut count) = (open_root(&self.copy)?, 0, 0);
+        for path in paths {
+            if !self.is_size_ahead {
+                size += allocated_size(&root, path)?;
+            }
+            if self.n_files.is_some() {
+                count += count_files(&root, path, u64::MAX)?;
+            }
+        }
+        Ok((size, count))
+    }
+}
+
+/// Stores how many files the copies have, for [`Summary::is_complete`](crate::Summary::is_complete). Call it after each
+/// update. `root` and `at` are the folders of the [`Journal`].
+///
+/// # Errors
+///
+/// If a copy cannot be read, or `at` cannot be written.
+pub fn record_counts(root: &Path, at: &Path, positions: &mut [Position]) -> io::Result<()> {
+    let mut counts = Vec::new();
+    for position in positions {
+        let count = position.n_files.map_or_else(|| position.count(), Ok)?;
+        position.n_files = Some(count);
+        let path = position.copy.strip_prefix(root).unwrap_or(&position.copy);
+        counts.push((RelativePath(path.to_owned()), count));
+    }
+    set_counts(at, counts)
 }
 
 /// One attempt to update copies from [`serve`](crate::serve). All methods block. After an error, continue with a new
@@ -65,7 +119,9 @@ impl<R: Read, W: Write> Session<R, W> {
     /// Waits for the sender. Returns `None` if it closes the stream instead, as older versions do.
     pub fn open((from, to): (R, W), mut positions: Vec<Position>) -> io::Result<Option<Self>> {
         for position in &mut positions {
-            position.cursor.take_if(|_| position.next_scan.is_none_or(|at| at <= Instant::now()));
+            if position.is_scan_due()? {
+                position.cursor = None;
+            }
         }
         let (checked, touched) = Default::default();
         let mut session = Self { from, to, positions, received: 0, checked, touched };
@@ -166,22 +222,22 @@ impl<R: Read, W: Write> Session<R, W> {
     /// Ends the session after its last pass. Calls `apply` to apply the journal, and returns the new positions.
     pub fn finish(self, apply: impl FnOnce() -> io::Result<()>) -> io::Result<Vec<Position>> {
         let Self { mut positions, checked, touched, .. } = self;
-        let sizes = || -> io::Result<Vec<u64>> {
-            let size = |(position, paths): (&Position, &Vec<PathBuf>)| {
-                let root = open_root(&position.copy)?;
-                let paths = paths.iter().filter(|_| !position.is_size_ahead);
-                paths.map(|path| allocated_size(&root, path)).sum::<io::Result<u64>>()
-            };
-            positions.iter().zip(&touched).map(size).collect()
+        let measure = || -> io::Result<Vec<(u64, u64)>> {
+            positions
+                .iter()
+                .zip(&touched)
+                .map(|(position, paths)| position.measure(paths))
+                .collect()
         };
-        let before = sizes()?;
+        let before = measure()?;
         apply()?;
-        let sizes = before.into_iter().zip(sizes()?);
-        for ((position, status), (before, after)) in
-            positions.iter_mut().zip(checked.folders).zip(sizes)
+        let changes = before.into_iter().zip(measure()?);
+        for ((position, status), ((old_size, n_old), (new_size, n_new))) in
+            positions.iter_mut().zip(checked.folders).zip(changes)
         {
             (position.size, position.is_size_ahead) =
-                ((position.size + after).saturating_sub(before), false);
+                ((position.size + new_size).saturating_sub(old_size), false);
+            position.n_files = position.n_files.map(|total| (total + n_new).saturating_sub(n_old));
             position.cursor = match status {
                 Status::Unchanged(cursor) | Status::Changed(cursor) | Status::Unknown(cursor) => {
                     Some(cursor)
@@ -208,7 +264,7 @@ impl<R: Read, W: Write> Session<R, W> {
         )?;
         self.received += progress.received.load(Ordering::Relaxed);
         if listing != Listing::Changes {
-            position.size = progress.total.load(Ordering::Relaxed);
+            (position.size, position.n_files) = (progress.total.load(Ordering::Relaxed), None);
         }
         Ok(findings)
     }

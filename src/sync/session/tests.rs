@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::tests::{WRITE_MAPPED, change, changes, content};
-use crate::{Journal, Pass, Progress, SINGLE_FILE, Watcher, apply, summary};
+use crate::{Journal, Pass, Progress, SINGLE_FILE, Watcher, apply, n_files, summary};
 
 /// An original, and a copy outside the journal's root.
 struct Fixture {
@@ -73,6 +73,7 @@ impl Fixture {
             let scanned = session.needs_scan();
             if session.early_pass(&mut journal)? {
                 self.positions = session.positions;
+                record_counts(&root, &at, &mut self.positions)?;
                 return Ok(Round { scanned, ..Round::default() });
             }
             before();
@@ -84,6 +85,7 @@ impl Fixture {
             journal.commit("")?;
             let listed = fs::metadata(at.join("steps"))?.len();
             self.positions = session.finish(|| apply(&root, &at).map(drop))?;
+            record_counts(&root, &at, &mut self.positions)?;
             Ok(Round { scanned, paused: true, captured, emptied, listed })
         })
     }
@@ -96,7 +98,17 @@ impl Fixture {
         } else {
             assert_eq!(content(&self.to), content(&self.from));
         }
+        assert!(self.is_count_exact());
         round
+    }
+
+    fn is_complete(&self) -> bool {
+        let summary = summary(Path::new("/"), &self.root.path().join("journal")).unwrap();
+        summary.is_some_and(|summary| summary.is_complete(&self.to).unwrap())
+    }
+
+    fn is_count_exact(&self) -> bool {
+        self.positions[0].n_files == Some(n_files(&self.to, u64::MAX).unwrap())
     }
 
     /// Updates until no file counts as recently changed, and the index has all of them.
@@ -271,6 +283,24 @@ fn deleted_content_of_a_copy_is_noticed() {
     assert!(bench.run(|| (), || ()).unwrap_err().to_string().contains("missing from the copy"));
 }
 
+#[test]
+fn copy_that_lost_a_file_is_incomplete_until_it_is_repaired() {
+    let mut bench = Fixture::large();
+    bench.settle();
+    assert!(bench.is_complete());
+    fs::remove_file(bench.to.join("many/7")).unwrap();
+    assert!(!bench.is_complete());
+
+    bench.positions[0].next_count = Some(Instant::now() + Duration::from_secs(3600));
+    fs::write(bench.at("new"), "").unwrap();
+    assert!(!bench.run(|| (), || ()).unwrap().scanned);
+    assert!(!bench.is_complete(), "a new file must not make up for the lost one");
+
+    bench.positions[0].next_count = None;
+    bench.update_briefly(true);
+    assert!(bench.is_complete());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(30))]
 
@@ -289,6 +319,7 @@ proptest! {
             early.iter().for_each(|one| change(&from, one));
             bench.run(|| last.iter().for_each(|one| change(&from, one)), || ()).unwrap();
             prop_assert_eq!(content(&bench.to), content(&from));
+            prop_assert!(bench.is_count_exact());
         }
     }
 }

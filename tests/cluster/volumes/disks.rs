@@ -1,6 +1,7 @@
 //! Disks that are missing, late, full, wiped or rolled back. No service starts on other data than its own, and no good
 //! copy is lost.
 
+mod damage;
 mod layouts;
 mod sets;
 

@@ -29,6 +29,7 @@ fn move_without_a_copy() -> Cluster {
     sh("cd notes && mkdir full && touch file && install -d -o 1000 -m 750 empty && MUSTER up");
     sh("MUSTER volume protect --yes --every 1h --failover auto");
     write("h1", "old");
+    cluster.docker_exec("h1", "notes", "touch /d/volume/other");
     sh("docker volume create notes_data.standby && MUSTER volume mv notes_data h2");
     write("h2", "new");
     cluster
@@ -75,7 +76,7 @@ fn old_files_do_not_take_over_once_a_part_is_deleted() {
 }
 
 #[test]
-fn old_files_do_not_take_over_once_a_volume_is_emptied() {
+fn old_files_do_not_take_over_once_a_volume_has_lost_a_file() {
     assert_no_failover_after("rm /var/lib/docker/volumes/notes_data/_data/log");
 }
 

@@ -161,6 +161,12 @@ impl Host for Agent {
             .await
     }
 
+    async fn count_files(&self, volume: &str, limit: u64) -> Result<u64, Failure> {
+        let folder = Folder::from(Place::Volume(volume));
+        let count = move |files: &Writes| limit.min(files.len() as u64);
+        self.call(move |world, host| Ok(world.files(host, &folder)?.map_or(0, count))).await
+    }
+
     async fn users(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
         let name = name.to_owned();
         self.call(move |world, host| {

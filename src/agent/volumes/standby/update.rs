@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use muster_sync::{Journal, Mark, Pass, Position, Progress};
+use muster_sync::{Journal, Mark, Pass, Position, Progress, record_counts};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
@@ -116,10 +116,13 @@ async fn attempt(
     {
         positions.clone_from(known);
     }
-    let Some((baseline, taken)) = update.transfer(stored, positions).await? else {
+    let Some(((stored, mut positions), taken)) = update.transfer(stored, positions).await? else {
         return Ok(None);
     };
     let Update { mut copy, location, .. } = update;
+    let CopyLocation { root, journal, .. } = location.clone();
+    let count = move || record_counts(&root, &journal, &mut positions).map(|()| positions);
+    let baseline = (stored, blocking(count).await?);
     copy.size = copy.size.max(baseline.1.iter().map(|position| position.size).sum());
     let (sent, paused_ms, took) = (copy.sent, copy.paused_ms, start.elapsed().as_millis());
     let full_scan = baseline.1.iter().find_map(|position| position.unwatched.as_deref());
@@ -217,10 +220,11 @@ impl Update<'_> {
         let marks = std::mem::take(&mut self.marks);
         let (location, state, session) =
             (self.location.clone(), stored.clone(), self.session.take());
+        let unknown = marks.iter().map(|(part, _)| Position::new(part.clone())).collect();
         let apply = move || location.apply(journal, &state, &marks);
         let finish = move || match session {
             Some(session) => session.finish(apply),
-            None => apply().map(|()| positions),
+            None => apply().map(|()| unknown),
         };
         Ok(Some(((stored, blocking(finish).await?), taken)))
     }

@@ -17,6 +17,11 @@ pub(crate) fn moving_groups(view: &ClusterView<'_>, set: &SetMove) -> Vec<Group>
     all.filter(|group| group.volumes.keys().all(|name| set.has(name))).collect()
 }
 
+/// Returns the items of a move that become a fallback.
+pub fn protected_items(view: &ClusterView<'_>, set: &SetMove) -> BTreeSet<String> {
+    moving_groups(view, set).into_iter().flat_map(|group| group.volumes.into_keys()).collect()
+}
+
 /// Returns the fallbacks that this host has once it commits a move.
 pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String, StandbyCopy> {
     let target = records::of(view, &set.to).and_then(|target| target.set(set.id));
@@ -27,8 +32,12 @@ pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String,
         let copies = view.state.standbys().filter_map(|(_, report)| report.copies.get(&name));
         let size = copies.max_by_key(|copy| copy.at).map_or(0, |copy| copy.size);
         let number = group.last_takeover(view);
-        let empty = &set.empty & &volumes;
-        (name, StandbyCopy { size, empty, ..StandbyCopy::new(volumes, set.to.clone(), at, number) })
+        let mut n_files = set.n_files.clone();
+        n_files.retain(|name, _| volumes.contains(name));
+        (
+            name,
+            StandbyCopy { size, n_files, ..StandbyCopy::new(volumes, set.to.clone(), at, number) },
+        )
     };
     moving_groups(view, set).into_iter().map(describe).collect()
 }

@@ -290,12 +290,12 @@ pub fn continues<'n>(
     Ok(found)
 }
 
-/// Returns the failure of a takeover whose copy has disappeared since the plan.
+/// Returns the failure of a takeover whose copy is missing or incomplete.
 pub fn lost_copy(volume: &str) -> Failure {
     let command = forget_command(volume);
     format!(
-        "this host has lost its copy of volume `{volume}`; bring its disk back, or continue without \
-         it: `{command}`"
+        "this host has lost its copy of volume `{volume}`, or some of its files; bring its disk back, \
+         or continue without it: `{command}`"
     )
     .into()
 }
