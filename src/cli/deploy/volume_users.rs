@@ -57,6 +57,35 @@ impl WaitArgs {
         follow_current(context, app, Until::Ready, Some(self.timeout)).await
     }
 
+    /// Like [`Self::until_running`] for volumes that stay on their hosts, but also waits for other apps that use them.
+    ///
+    /// # Errors
+    ///
+    /// If one of the services fails, `app` is gone, or the timeout expires.
+    pub(crate) async fn until_all_running(
+        &self,
+        app: &AppName,
+        volumes: &[(&String, &String)],
+        context: &Context,
+    ) -> Result<(), CliError> {
+        self.until_running(app, volumes.iter().copied(), None, context).await?;
+        if self.detach {
+            return Ok(());
+        }
+        let (client, mut others) = (context.client(), BTreeSet::new());
+        for listed in client.volumes().await?.hosts {
+            let views = listed.volumes.into_iter();
+            let views = views.filter(|it| volumes.contains(&(&it.volume.name, &listed.host)));
+            others.extend(views.flat_map(|view| view.apps).filter(|other| other != app));
+        }
+        for other in &others {
+            if if_found(client.revision(other).await)?.is_some_and(|it| it.intent == Intent::Run) {
+                self.until_running(other, volumes.iter().copied(), None, context).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits, unless detached, until the users of `volumes` run. Each volume is given by its Docker name and its host.
     /// `from` is the host that the volumes have to leave.
     ///

@@ -52,6 +52,6 @@ pub(super) async fn run(
     if let Some(set_aside) = set_aside {
         context.printer.say(&format!("what it replaced is in the local copy `{set_aside}`"));
     }
-    options.wait.until_running(&request.app, [(volume, host)].into_iter(), None, context).await?;
+    options.wait.until_all_running(&request.app, &[(volume, host)], context).await?;
     Ok(Outcome::Done)
 }

@@ -49,8 +49,8 @@ pub(super) async fn run(
         return Err(CliError::cluster(first).hint(backups::RESTORE_HINT));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
-    let volumes = restored.volumes.iter().map(|volume| (&volume.volume, &volume.host));
-    options.wait.until_running(&AppName::new(request.app), volumes, None, context).await?;
+    let volumes = Vec::from_iter(restored.volumes.iter().map(|it| (&it.volume, &it.host)));
+    options.wait.until_all_running(&AppName::new(request.app), &volumes, context).await?;
     Ok(Outcome::Done)
 }
 

@@ -100,8 +100,8 @@ pub(super) async fn recover(
     let done = with_progress(context, client.promote_volume(&request)).await?;
     context.print_if_json(&done)?;
     context.printer.say(&format!("the volume is now active on host `{}`", done.host));
-    let volumes = done.volumes.iter().map(|volume| (volume, &done.host));
-    args.wait.until_running(&done.app, volumes, None, context).await?;
+    let volumes = Vec::from_iter(done.volumes.iter().map(|volume| (volume, &done.host)));
+    args.wait.until_all_running(&done.app, &volumes, context).await?;
     Ok(Outcome::Done)
 }
 
