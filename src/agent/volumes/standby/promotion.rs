@@ -68,8 +68,9 @@ impl Cluster {
         loop {
             let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
             let query = move |core: &Core| {
-                let takeovers = core.state().plan(&app).map(|plan| &plan.takeovers);
-                let takeover = takeovers.and_then(|all| all.get(&volume));
+                // The record of an earlier takeover stays in the plan after the volume has moved on.
+                let plan = core.state().plan(&app).filter(|it| it.pins.get(&volume) == Some(&host));
+                let takeover = plan.and_then(|plan| plan.takeovers.get(&volume));
                 takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
             };
             if self.core.query(query).await? {
