@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bollard::models::{ContainerSummary, SystemInfo};
 use bollard::query_parameters::ListContainersOptions;
-use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
-use hyper::http::{HeaderValue, Uri};
+use bollard::{BollardRequest, ClientVersion, Docker};
+use hyper::http::Uri;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::EngineReport;
@@ -39,7 +39,7 @@ const HEADER_TIMEOUT_SECONDS: u64 = 365 * 24 * 3600;
 /// Engine 20.10, the first version with everything that muster needs (`platform` when creating containers, log
 /// drivers).
 const API_VERSION_MIN: ApiVersion = ApiVersion { major: 1, minor: 41 };
-/// The version for which bollard's types were generated.
+/// The newest version that muster has been tested with.
 const API_VERSION_MAX: ApiVersion = ApiVersion { major: 1, minor: 53 };
 
 /// A version of the Docker Engine API.
@@ -159,9 +159,13 @@ impl Daemon {
 
     async fn negotiate(&self) -> Result<Session, EngineError> {
         let action = "negotiate an API version";
-        let bare =
-            Docker::connect_with_unix(&self.socket, HEADER_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
-                .map_err(|error| engine_error(&self.socket, action, error))?;
+        let connect = |ApiVersion { major, minor }| {
+            let version =
+                ClientVersion { major_version: major.into(), minor_version: minor.into() };
+            Docker::connect_with_unix(&self.socket, HEADER_TIMEOUT_SECONDS, &version)
+                .map_err(|error| engine_error(&self.socket, action, error))
+        };
+        let bare = connect(API_VERSION_MAX)?.with_request_modifier(without_version);
         let version = with_timeout(action, QUERY_TIMEOUT, bare.version())
             .await?
             .map_err(|error| engine_error(&self.socket, action, error))?;
@@ -171,7 +175,7 @@ impl Daemon {
         )?;
         let (os, arch) = (version.os.unwrap_or_default(), version.arch.unwrap_or_default());
         Ok(Session {
-            docker: bare.with_request_modifier(move |request| prepare(request, api)),
+            docker: connect(api)?,
             api,
             has_unlimited_logs: AtomicBool::new(false),
             engine: version.version.unwrap_or_default(),
@@ -310,31 +314,24 @@ pub(super) async fn report(daemon: &Daemon) -> Result<EngineReport, EngineError>
     })
 }
 
-/// Adds the negotiated version to the path, which bollard 0.21 omits. Without the version, a daemon uses its newest
-/// version, so its behaviour would change with each upgrade. Also encodes registry credentials with the URL-safe base64
-/// alphabet that daemons require. bollard 0.21 does not, and daemons silently ignore invalid credentials.
-fn prepare(mut request: BollardRequest, api: ApiVersion) -> BollardRequest {
-    if let Some(uri) = versioned(request.uri(), api) {
+/// Removes the version from the path of a request. A daemon rejects the versions that it does not support, even in a
+/// request for the supported ones.
+fn without_version(mut request: BollardRequest) -> BollardRequest {
+    let path = request.uri().path().splitn(3, '/').nth(2).unwrap_or_default();
+    if let Some(uri) = with_path(request.uri(), &format!("/{path}")) {
         *request.uri_mut() = uri;
-    }
-    for name in ["x-registry-auth", "x-registry-config"] {
-        let safe = request
-            .headers()
-            .get(name)
-            .and_then(|value| value.to_str().ok())
-            .map(|text| text.replace('+', "-").replace('/', "_"))
-            .and_then(|text| HeaderValue::from_str(&text).ok());
-        if let Some(value) = safe {
-            request.headers_mut().insert(name, value);
-        }
     }
     request
 }
 
 /// Returns `uri` with `/vX.Y` before its path, or `None` if the result is invalid.
 pub(super) fn versioned(uri: &Uri, api: ApiVersion) -> Option<Uri> {
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    with_path(uri, &format!("/v{api}{path}"))
+}
+
+fn with_path(uri: &Uri, path_and_query: &str) -> Option<Uri> {
     let mut parts = uri.clone().into_parts();
-    let path = parts.path_and_query.as_ref().map_or("/", |path| path.as_str());
-    parts.path_and_query = Some(format!("/v{api}{path}").parse().ok()?);
+    parts.path_and_query = Some(path_and_query.parse().ok()?);
     Uri::from_parts(parts).ok()
 }
