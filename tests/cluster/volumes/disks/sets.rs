@@ -94,8 +94,10 @@ fn set_is_never_split_by_a_move_or_a_missing_disk() {
 fn restore_and_recover_wait_for_every_app_that_uses_the_volume() {
     let cluster = &with_disks(1, &["busybox:1", RESTIC]);
     let owner = App::start(cluster, "owner", "data:/data", "volumes: {data: }\n");
-    let more = "    healthcheck: {test: 'test -e /data/one', interval: 1s, retries: 600}\n\
-                volumes: {data: {external: true, name: owner_data}}\n";
+    let more = "    entrypoint: [sh, -c, 'rm -f /ready; cp /data/one /ready; exec sleep 1d']
+    healthcheck: {test: 'test -e /ready', interval: 1s, retries: 600}
+volumes: {data: {external: true, name: owner_data}}
+";
     App::start(cluster, "reader", "data:/data", more);
     let nas = cluster.folder("backups");
     let set = "mkdir nas && echo 'a b c' >pass && MUSTER backup set $PWD/nas --password-file pass --no-schedule";
@@ -105,7 +107,7 @@ fn restore_and_recover_wait_for_every_app_that_uses_the_volume() {
     cluster.docker_exec("h1", "owner", "rm /data/one");
     sh(cluster, "h1", "MUSTER backup run").success();
 
-    // Only the second app needs the missing file.
+    // Only the second app needs the deleted file to start.
     sh(cluster, "h1", "MUSTER restore -y --timeout 25s owner").assert_exit(3, "reader");
     owner.assert_runs("h1", "two");
     let old = "$(docker volume ls -q | grep owner_data.old-)";
