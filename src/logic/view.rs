@@ -1,5 +1,6 @@
 //! A host's view of the cluster at one point in time: the input for planning and names.
 
+mod failover_request;
 mod host;
 mod outage;
 mod statuses;
@@ -17,9 +18,9 @@ use self::statuses::{Statuses, find, sorted};
 use self::zones::zones;
 use super::membership::Membership;
 use super::state::State;
-use super::volumes::standby::FailoverRequest;
 use super::volumes::witness::Leases;
 pub use crate::deprecated::view::*;
+pub(crate) use failover_request::FailoverRequest;
 use muster_model::{
     AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
     Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,

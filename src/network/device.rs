@@ -198,6 +198,16 @@ pub(super) async fn ensure_bridges(handle: &Handle, links: &[Link]) -> Result<()
     Ok(())
 }
 
+/// Makes published ports reachable at 127.0.0.1 on this host.
+pub(super) async fn ensure_loopback(handle: &Handle, links: &[Link]) -> Result<(), NetworkError> {
+    let egress = routes::egress_devices(handle).await?;
+    let is_egress = |link: &&Link| link.name == TUN || egress.contains(&link.index);
+    for link in links.iter().filter(|link| link.is_bridge() || is_egress(link)) {
+        sysctl::enable_route_localnet(&link.name)?;
+    }
+    Ok(())
+}
+
 /// Configures new bridges and ports as soon as they appear, because their containers start right afterwards. Returns
 /// when the kernel sends no more notifications.
 pub(super) async fn watch_bridges() -> Result<(), NetworkError> {

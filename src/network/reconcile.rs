@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rtnetlink::Handle;
 use rtnetlink::packet_route::AddressFamily;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use self::rules::{AppliedTable, OptionalTable, ensure_table};
 use self::step::Step;
 use self::surroundings::Observer;
-use super::device::{self, Link};
+use super::device;
 use super::listeners::{DNS_PORT, has_foreign_listener};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
@@ -374,7 +373,9 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         problems.extend(rule.and_then(Result::err));
         problems.extend(routes::ensure(&handle, intent, index, mode, replies).await?);
         problems.extend(device::ensure_bridges(&handle, &links).await.err());
-        problems.extend(ensure_loopback(&handle, intent, &links).await.err());
+        if needs_loopback(intent) {
+            problems.extend(device::ensure_loopback(&handle, &links).await.err());
+        }
         let own_addresses = match mode {
             RoutingMode::Tun(_) if replies => {
                 let admitted = client_ip::admit(&handle, intent.pool).await;
@@ -387,23 +388,6 @@ async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup,
         Ok(BaseSetup { problems, own_addresses, docker_bridges })
     })
     .await
-}
-
-/// Makes published ports reachable at 127.0.0.1 on this host.
-async fn ensure_loopback(
-    handle: &Handle,
-    intent: &NetworkIntent,
-    links: &[Link],
-) -> Result<(), NetworkError> {
-    if !needs_loopback(intent) {
-        return Ok(());
-    }
-    let egress = routes::egress_devices(handle).await?;
-    let is_egress = |link: &&Link| link.name == TUN || egress.contains(&link.index);
-    for link in links.iter().filter(|link| link.is_bridge() || is_egress(link)) {
-        sysctl::enable_route_localnet(&link.name)?;
-    }
-    Ok(())
 }
 
 async fn purge_conntrack(intent: &NetworkIntent) -> Result<(), NetworkError> {

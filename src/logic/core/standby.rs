@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Core, Effect, Now, SyncEvent};
+use crate::view::FailoverRequest;
 use crate::volumes::handover::taken_over_by;
 use crate::volumes::moves::{RequestId, Step, records};
-use crate::volumes::standby::{FailoverRequest, overdue_report};
+use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
     AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,

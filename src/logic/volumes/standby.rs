@@ -22,7 +22,7 @@ use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Deployment, HostId, Liveness, Moment, MountSource, Replicas, Revision,
+    AppName, Assignment, Deployment, HostId, Liveness, MountSource, Replicas, Revision,
     SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name,
     is_within, stable_hash,
 };
@@ -53,16 +53,6 @@ pub struct Group {
     pub leader: Option<AppName>,
     /// The volume or path after which the copy is named.
     pub(crate) anchor: String,
-}
-
-/// A user's request to continue from a standby copy.
-#[derive(Debug, Clone)]
-pub(crate) struct FailoverRequest {
-    /// The host with the copy.
-    pub(crate) host: HostId,
-    /// The number of the volume's last takeover when the request arrived. The next takeover uses the request up.
-    pub(crate) last_takeover: u64,
-    pub(crate) expires: Moment,
 }
 
 /// Why other hosts cannot keep a copy of a volume.

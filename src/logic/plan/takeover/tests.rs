@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use crate::plan::plan;
 use crate::testing::{Cluster, app, deployment, host, host_number, revision, standby_copy, volume};
+use crate::view::FailoverRequest;
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal;
 use crate::volumes::standby::work::work;
-use crate::volumes::standby::{FailoverRequest, groups, keepers};
+use crate::volumes::standby::{groups, keepers};
 use muster_model::{
     DataLoss, HostId, HostStandbys, Intent, Moment, Plan, Revision, StandbyRules, VolumeSpec,
     WallSeconds,
