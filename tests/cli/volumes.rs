@@ -112,7 +112,7 @@ fn standby_promotion_requires_confirmation() {
     assert!(unsure.code != 0 && unsure.stderr.contains("--yes"), "{unsure:?}");
     cluster.succeeds("up -d");
     let done = cluster.run("volume promote -y shop_data beta");
-    let message = "the volume is now active on host `beta`\n";
+    let message = "the volume is failing over to host `beta`\n";
     done.assert_exit(0, message);
 }
 

@@ -80,10 +80,18 @@ impl WaitArgs {
         }
         for other in &others {
             if if_found(client.revision(other).await)?.is_some_and(|it| it.intent == Intent::Run) {
+                self.announce_other_app(other, context);
                 self.until_running(other, volumes.iter().copied(), None, context).await?;
             }
         }
         Ok(())
+    }
+
+    /// Says whose progress follows, because the command named another app.
+    pub(crate) fn announce_other_app(&self, app: &AppName, context: &Context) {
+        if !self.detach {
+            context.printer.say(&format!("waiting for app `{app}`, which uses the same data"));
+        }
     }
 
     /// Waits, unless detached, until the users of `volumes` run. Each volume is given by its Docker name and its host.

@@ -105,10 +105,13 @@ pub(super) async fn fail_over(
     for VolumePromoted { app, host, .. } in &promoted {
         let subject =
             if is_list { format!("the data of `{app}`") } else { "the volume".to_owned() };
-        context.printer.say(&format!("{subject} is now active on host `{host}`"));
+        context.printer.say(&format!("{subject} is failing over to host `{host}`"));
     }
     for one in &promoted {
         for app in [&one.app].into_iter().chain(&one.other_apps) {
+            if *app != one.app {
+                args.wait.announce_other_app(app, context);
+            }
             let volumes = one.volumes.iter().map(|volume| (volume, &one.host));
             let from = Some(one.from.as_str());
             refused.extend(args.wait.until_running(app, volumes, from, context).await.err());
