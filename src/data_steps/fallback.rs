@@ -6,15 +6,22 @@ use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::work::lost_copy;
-use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
+use muster_model::{AppName, Failure, HostStandbys, StandbyCopy, is_path_name};
 
 /// Number of files per volume that the periodic check looks for. A failover counts all files.
 const POLLED_FILES_MAX: u64 = 1000;
 
-/// Stops offering the fallbacks from which somebody has deleted files.
+/// Stops offering the fallbacks from which somebody has deleted files, unless a takeover already waits for them.
 pub async fn withdraw_damaged(host: &impl Host) -> Result<(), Failure> {
-    let read = |core: &Core| Some(core.state().standbys_of(core.me())?.fallbacks.clone());
+    let read = |core: &Core| {
+        let view = core.view();
+        let mut all = view.state.standbys_of(view.me)?.fallbacks.clone();
+        let is_awaited = |volume: &String| awaits_takeover(&view, volume, view.me).is_some();
+        all.retain(|_, fallback| !fallback.volumes.iter().any(is_awaited));
+        Some(all)
+    };
     for (name, fallback) in host.query(read).await?.unwrap_or_default() {
         for volume in &fallback.volumes {
             let check = || has_lost_files(host, volume, &fallback, POLLED_FILES_MAX);
@@ -23,16 +30,25 @@ pub async fn withdraw_damaged(host: &impl Host) -> Result<(), Failure> {
                 && let Ok(_lock) = host.lock(volume, Duration::ZERO).await
                 && check().await?
             {
-                withdraw(host, &name, volume).await?;
+                tracing::warn!(volume, "files from before the move are missing");
+                host.report(StandbyEvent::FallbackDamaged(name.clone())).await?;
             }
         }
     }
     Ok(())
 }
 
-async fn withdraw(host: &impl Host, fallback: &str, volume: &str) -> Result<(), Failure> {
-    tracing::warn!(volume, "files from before the move are missing");
-    host.report(StandbyEvent::FallbackDamaged(fallback.to_owned())).await
+/// Returns true if the old files of a volume or folder are all there.
+pub(crate) async fn is_intact(
+    host: &impl Host,
+    name: &str,
+    fallback: &StandbyCopy,
+) -> Result<bool, Failure> {
+    let exists = host.exists(name).await?
+        || last_moved(host, name).await?.is_some_and(|old| old.at >= fallback.at);
+    Ok(exists
+        && !host.lacks_disk(name).await?
+        && !has_lost_files(host, name, fallback, u64::MAX).await?)
 }
 
 /// Returns true if the disk of a volume or folder has fewer of its files than it had at the move, and fewer than `limit`.
@@ -57,11 +73,11 @@ pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    fallback: &StandbyCopy,
+    (fallback, report): (&StandbyCopy, &HostStandbys),
 ) -> Result<(), Failure> {
+    let is_waived = |name: &String| report.waived.get(name) == Some(&promotion.number);
     for name in promotion.volumes.values().map(|spec| &spec.name) {
-        if has_lost_files(host, name, fallback, u64::MAX).await? {
-            withdraw(host, &promotion.copy, name).await?;
+        if !is_waived(name) && has_lost_files(host, name, fallback, u64::MAX).await? {
             return Err(lost_copy(name));
         }
     }
@@ -84,7 +100,7 @@ pub(crate) async fn install(
                 host.remove(&old).await?;
             }
         }
-        if !host.exists(name).await? || host.lacks_disk(name).await? {
+        if !is_waived(name) && (!host.exists(name).await? || host.lacks_disk(name).await?) {
             return Err(lost_copy(name));
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");

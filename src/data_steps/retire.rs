@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::fallback;
-use crate::host::{Host, Place};
+use crate::host::{Host, Place, StoredCopy};
 use muster_logic::core::StandbyEvent;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::folders;
@@ -23,10 +23,7 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
-        // The copy is worth keeping even without the logs.
-        if let Err(failure) = host.install_logs(name, &stored).await {
-            tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
-        }
+        add_logs(host, name, &stored).await;
         let now = host.now().await;
         for volume in &stored.state.volumes {
             host.set_content_aside((volume, Place::Part { copy: name, volume }), reason, now)
@@ -34,6 +31,13 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
         }
     }
     remove_copy(host, name).await
+}
+
+/// Adds the logs of databases to a copy that is worth keeping even without them.
+pub(crate) async fn add_logs(host: &impl Host, name: &str, copy: &StoredCopy) {
+    if let Err(failure) = host.install_logs(name, copy).await {
+        tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
+    }
 }
 
 async fn remove_copy(host: &impl Host, name: &str) -> Result<(), Failure> {
@@ -49,6 +53,10 @@ pub async fn former_volume(
     Former { spec, number, at }: Former,
 ) -> Result<(), Failure> {
     let _lock = host.lock(&spec.name, Duration::ZERO).await?;
+    // The volume has the last writes before the failure, and is set aside once its disk is back.
+    if host.lacks_disk(&spec.name).await? {
+        return Ok(());
+    }
     host.set_aside(&spec.name, Reason::Superseded, at).await?;
     host.report(StandbyEvent::TookOver([spec.name].into(), number)).await?;
     host.observe().await;

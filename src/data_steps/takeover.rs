@@ -9,7 +9,7 @@ use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
 use muster_logic::volumes::moves;
-use muster_logic::volumes::standby::work::{incoming_takeover, lost_copy};
+use muster_logic::volumes::standby::work::{incoming_takeover, lost_copy, work};
 use muster_model::{AppName, Failure, HostStandbys, Replay, Takeover, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
@@ -44,7 +44,7 @@ pub async fn complete(
     // A plan that this host has made but cannot store would be lost in a crash.
     host.commit(Event::Timer).await?;
     match report.fallbacks.get(&promotion.copy).filter(|old| old.number + 1 == promotion.number) {
-        Some(old) => fallback::install(host, app, promotion, old).await?,
+        Some(old) => fallback::install(host, app, promotion, (old, &report)).await?,
         None => install(host, app, promotion, &report).await?,
     }
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
@@ -63,20 +63,29 @@ async fn install(
     let names = || promotion.volumes.values().map(|spec| &spec.name);
     let lost = || lost_copy(names().next().unwrap_or(copy));
     let (stored, number) = (host.stored_copy(copy).await?.ok_or_else(lost)?, promotion.number);
-    // Nothing changes unless all parts are there.
+    let (mut installed, mut damaged) = (BTreeSet::new(), BTreeSet::new());
+    // Nothing changes until each part is there, or a user has accepted its loss.
     for name in names().filter(|name| !stored.present.contains(*name)) {
-        if !is_installed(host, report, (copy, name), number).await? {
+        if is_installed(host, report, (copy, name), number).await? {
+            installed.insert(name);
+        } else if report.waived.get(name) != Some(&number) {
             return Err(lost_copy(name));
+        } else if host.content(Place::Part { copy, volume: name }).await? == Content::Files {
+            damaged.insert(name.clone());
         }
     }
     for (database, problem) in host.install_logs(copy, &stored).await? {
         let replayed = SyncEvent::Replayed(database, Replay { number, at: promotion.at, problem });
         host.report(StandbyEvent::Sync(replayed)).await?;
     }
-    let StoredCopy { state, present } = stored;
+    let StoredCopy { state, mut present } = stored;
+    if !damaged.is_empty() {
+        present.extend(damaged.iter().cloned());
+        retire::add_logs(host, copy, &StoredCopy { state: state.clone(), present: damaged }).await;
+    }
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
-        if !present.contains(name) {
+        if installed.contains(name) {
             host.adopt(name).await?;
             continue;
         }
@@ -95,6 +104,13 @@ async fn install(
                 Reason::Superseded
             };
             host.make_room(name, reason, state.at).await?;
+        }
+        if !present.contains(name) {
+            tracing::warn!(
+                volume = name,
+                "nothing is left of the copy, so the volume starts empty"
+            );
+            continue;
         }
         host.create(&volume).await?;
         host.report(StandbyEvent::Cleared(name.clone(), number)).await?;
@@ -140,36 +156,59 @@ pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
         (BTreeMap::from_iter(pending), own)
     };
     let (mut pending, own) = host.query(read).await?;
+    let chosen = promotions(host).await?;
     for (name, copy) in own.copies_and_fallbacks() {
-        let mut is_whole = true;
-        for volume in copy.volumes.iter().filter(|volume| pending.contains_key(*volume)) {
+        let is_fallback = own.fallbacks.contains_key(name);
+        let awaited = Vec::from_iter(copy.volumes.iter().filter(|it| pending.contains_key(*it)));
+        let is_read = !is_fallback && !awaited.is_empty();
+        let stored = if is_read { host.stored_copy(name).await? } else { None };
+        let mut usable = BTreeSet::new();
+        for volume in awaited.iter().copied() {
             let Takeover { from, number, .. } = &pending[volume];
-            let is_there = if own.fallbacks.contains_key(name) {
-                host.exists(volume).await?
-                    || fallback::last_moved(host, volume).await?.is_some_and(|it| it.at >= copy.at)
-            } else if let Some(stored) = host.stored_copy(name).await? {
-                stored.present.contains(volume)
-                    || is_installed(host, &own, (name, volume), *number).await?
-            } else {
-                false
+            let is_waived = own.waived.get(volume) == Some(number);
+            let is_there = match &stored {
+                Some(stored) => {
+                    is_waived
+                        || stored.present.contains(volume)
+                        || is_installed(host, &own, (name, volume), *number).await?
+                }
+                None => {
+                    is_fallback && (is_waived || fallback::is_intact(host, volume, copy).await?)
+                }
             };
-            is_whole &= is_there && (&copy.from, copy.number + 1) == (from, *number);
+            if is_there && (&copy.from, copy.number + 1) == (from, *number) {
+                usable.insert(volume);
+            }
         }
-        pending.retain(|volume, _| !(is_whole && copy.volumes.contains(volume)));
+        // The other parts of a damaged copy only count if the takeover uses that copy.
+        if usable.len() == awaited.len() || chosen.iter().any(|promotion| promotion.copy == *name) {
+            pending.retain(|volume, _| !usable.contains(volume));
+        }
     }
     Ok(pending.into_iter().map(|(name, takeover)| (name, takeover.number)).collect())
 }
 
-/// Ends a takeover from [`stuck`] without the data, and sets aside what is left of its copy.
+/// Returns the takeovers that this host has to complete, and has a record of the copy for.
+async fn promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> {
+    let now = host.now().await;
+    let all = host.query(move |core| work(&core.view(), now).takeovers).await?;
+    Ok(all.into_iter().map(|(_, promotion)| promotion).collect())
+}
+
+/// Lets a takeover from [`stuck`] continue with what is left of one volume. The other volumes keep their copies. If the
+/// copy as a whole is unusable, ends the takeover without the data, and sets the remains aside.
 pub async fn give_up(host: &impl Host, volume: &str, number: u64) -> Result<(), Failure> {
-    let name = volume.to_owned();
-    let find = move |core: &Core| {
-        let copies = core.state().standbys_of(core.me()).into_iter().flat_map(|own| &own.copies);
-        let own = copies.filter(|(_, copy)| copy.volumes.contains(&name));
-        Vec::from_iter(own.map(|(copy, _)| copy.clone()))
-    };
-    for copy in host.query(find).await? {
-        retire::orphaned_copy(host, &copy).await?;
+    let read = |core: &Core| core.state().standbys_of(core.me()).cloned().unwrap_or_default();
+    let own = host.query(read).await?;
+    for StandbyPromotion { copy, volumes, .. } in promotions(host).await? {
+        if volumes.values().any(|spec| spec.name == volume)
+            && (own.fallbacks.contains_key(&copy) || host.stored_copy(&copy).await?.is_some())
+        {
+            return host.report(StandbyEvent::Waived(volume.to_owned(), number)).await;
+        }
+    }
+    for (copy, _) in own.copies.iter().filter(|(_, copy)| copy.volumes.contains(volume)) {
+        retire::orphaned_copy(host, copy).await?;
     }
     host.report(StandbyEvent::TookOver([volume.to_owned()].into(), number)).await
 }

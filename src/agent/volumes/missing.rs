@@ -264,15 +264,17 @@ impl Cluster {
             found.extend(reason.map(|reason| MissingData { host: host.clone(), name, reason }));
         }
         found.extend(stuck.keys().map(|name| {
-            let reason = "has lost the standby copy that was to take over".to_owned();
+            let reason =
+                "has lost the standby copy that was to take over, or some of its files".to_owned();
             MissingData { host: host.clone(), name: name.clone(), reason }
         }));
         if !request.dry_run {
-            for (name, number) in &stuck {
-                takeover::give_up(&self.local_host(), name, *number).await.map_err(step_failed)?;
-            }
             for MissingData { name, .. } in &found {
                 storage.forget(name).await.map_err(failed)?;
+            }
+            // Last, because the takeover may continue at once and record the identity of its data.
+            for (name, number) in &stuck {
+                takeover::give_up(&self.local_host(), name, *number).await.map_err(step_failed)?;
             }
             self.observer.observe().await;
         }

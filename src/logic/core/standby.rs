@@ -40,6 +40,8 @@ pub enum StandbyEvent {
     Counted(RequestId, BTreeMap<String, u64>),
     /// Somebody has deleted files of the fallback with this name.
     FallbackDamaged(String),
+    /// A user lets the takeover with this number continue with what is left of a volume's copy.
+    Waived(String, u64),
     /// The host has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
     /// The host has done or seen something for synchronous replication.
@@ -101,7 +103,9 @@ impl Core {
             }
             StandbyEvent::FallbackDamaged(name) => _ = report.fallbacks.remove(&name),
             StandbyEvent::Cleared(volume, number) => _ = report.cleared.insert(volume, number),
+            StandbyEvent::Waived(volume, number) => _ = report.waived.insert(volume, number),
             StandbyEvent::TookOver(volumes, number) => {
+                report.waived.retain(|volume, _| !volumes.contains(volume));
                 report.cleared.retain(|volume, _| !volumes.contains(volume));
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
                 report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));

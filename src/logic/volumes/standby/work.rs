@@ -294,8 +294,8 @@ pub fn continues<'n>(
 pub fn lost_copy(volume: &str) -> Failure {
     let command = forget_command(volume);
     format!(
-        "this host has lost its copy of volume `{volume}`, or some of its files; bring its disk back, \
-         or continue without it: `{command}`"
+        "this host has lost its copy of volume `{volume}`, or some of its files; bring back the disk \
+         or the files, or continue with what is left: `{command}`"
     )
     .into()
 }

@@ -40,3 +40,62 @@ fn update_replaces_a_file_that_the_copy_has_lost() {
     await_output(cluster, "h2", "MUSTER volume failover -y notes && echo done", "done");
     app.assert_runs("h2", "one two");
 }
+
+/// Starts an app on h1 with `one` and `two` in its folder, and `row` in its volume.
+fn protect_with_a_volume(cluster: &Cluster) -> App<'_> {
+    let app = App::start(cluster, "notes", "./data:/data, rows:/rows", "volumes: {rows: }\n");
+    app.write("h1", "two");
+    cluster.docker_exec("h1", "notes", "touch /rows/row");
+    sh(cluster, "h1", "MUSTER volume protect -y --every 1h").success();
+    app
+}
+
+/// Damages the copy of the folder after h1 has failed, accepts the loss, and expects these files to remain.
+fn assert_forget_keeps(damage: &str, files: &str) {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    let app = protect_with_a_volume(cluster);
+    cluster.control(&["kill", "h1"]);
+    cluster.await_alive("h2", 1);
+    sh(cluster, "h2", &format!("rm {COPIED}/two")).success();
+    await_output(cluster, "h2", "MUSTER volume failover -y --detach notes && echo done", "done");
+    let forget = "volume forget /srv/pool/notes/data";
+    wait_for("`ps` names the command", LONG_TIMEOUT, || app.reason("h2").contains(forget));
+    sh(cluster, "h2", damage).success();
+
+    sh(cluster, "h2", "MUSTER volume forget -y notes_rows").assert_exit(1, "no host is missing");
+    sh(cluster, "h2", &format!("MUSTER {forget} -y")).success();
+    app.assert_runs("h2", files);
+    assert_eq!(cluster.docker_exec("h2", "notes", "ls /rows"), "row");
+}
+
+#[test]
+fn forget_continues_with_the_remaining_files_and_the_other_volumes() {
+    assert_forget_keeps("true", "one");
+}
+
+#[test]
+fn forget_of_a_deleted_part_keeps_the_other_volumes() {
+    assert_forget_keeps(&format!("rm -r {COPIED}"), "");
+}
+
+#[test]
+fn old_volume_becomes_a_local_copy_once_its_disk_is_back() {
+    const VOLUMES: &str = "/var/lib/docker/volumes";
+    let cluster = &with_disks(2, &["busybox:1"]);
+    cluster.control(&["disk", "h1", VOLUMES, "add"]);
+    reboot(cluster, "h1", "plug");
+    let app = protect_with_a_volume(cluster);
+    cluster.docker_exec("h1", "notes", "touch /rows/late && sync -f /rows");
+    cluster.control(&["kill", "h1"]);
+    cluster.await_alive("h2", 1);
+    await_output(cluster, "h2", "MUSTER volume failover -y notes && echo done", "done");
+    app.assert_runs("h2", "one two");
+
+    cluster.control(&["disk", "h1", VOLUMES, "unplug"]);
+    cluster.boot("h1");
+    await_output(cluster, "h1", "readlink pool/notes/data", "moved-to-h2");
+    cluster.control(&["kill", "h1"]);
+    cluster.control(&["disk", "h1", VOLUMES, "plug"]);
+    cluster.boot("h1");
+    await_output(cluster, "h1", &format!("ls {VOLUMES}/notes_rows.old-*/_data"), "late");
+}
