@@ -330,10 +330,10 @@ fn websockets_are_proxied() {
 #[test]
 fn bad_requests_and_exceeded_limits_return_specific_statuses() {
     let proxy = TestIngress::new();
-    let (replica, count) = replica();
+    let ((open, _), (guarded, count)) = (replica(), replica());
     let api = route_at("/api", Filters { body_max: Some(10), ..Filters::default() });
     let closed = route_at("/closed", password());
-    proxy.serve(vec![(api, &[replica]), (closed, &[replica])]);
+    proxy.serve(vec![(api, &[open]), (closed, &[guarded])]);
     let post = |headers: &str, body: &str| {
         format!(
             "POST /api HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n{headers}\r\n\r\n{body}"
@@ -360,12 +360,11 @@ fn bad_requests_and_exceeded_limits_return_specific_statuses() {
     }
     let word = data_encoding::BASE64.encode(b"anna:open sesame");
     let known = format!("Authorization: Basic {word}\r\nConnection");
-    let before = count.load(SeqCst);
     for _ in 0..2 {
         let answer = proxy.send_http(&get("/closed").replace("Connection", &known));
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     }
-    assert_eq!(count.load(SeqCst), before + 2);
+    assert_eq!(count.load(SeqCst), 2);
 }
 
 #[test]
