@@ -154,8 +154,8 @@ pub(crate) fn standby_fails(run: &mut Run) {
 pub(crate) fn both_fail_in_turn(run: &mut Run) {
     let (writer, standby) = setup(run, RULES);
     run.world.isolate(standby);
-    let before = run.world.postgres.confirmed.len();
-    let is_released = |world: &World| world.postgres.confirmed.len() > before;
+    let logged = run.world.postgres.confirmed.clone();
+    let is_released = |world: &World| world.postgres.confirmed.len() > logged.len();
     run.expect_within(STALL_MAX, "commits are not released", is_released);
     run.world.power_off(writer);
     // What the other hosts have received from that host may be lost. What they have recorded is not.
@@ -164,7 +164,13 @@ pub(crate) fn both_fail_in_turn(run: &mut Run) {
         run.world.power_on(other);
     }
     run.world.network.cut.clear();
-    assert_eq!(await_takeover(run, standby), (None, true));
+    // Another host may have made a newer copy while the standby was cut off.
+    run.expect_within(SYNC_TIMEOUT, "no copy has taken over", |it| it.host_of("db").is_some());
+    let host = run.world.host_of("db").expect("it runs");
+    let (recovery, has_lost_commits) = await_takeover(run, host);
+    assert_eq!(recovery, None);
+    assert!(has_lost_commits || host != standby, "the standby has commits that it never received");
+    assert!(run.world.lost_commits(host, 1).is_disjoint(&logged), "a worse copy has taken over");
     heal(run);
 }
 
