@@ -1,5 +1,6 @@
 //! Takes data back from the host that it has just moved to, with the files that the move has left here.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::host::{Content, Host, Place, request};
@@ -8,13 +9,11 @@ use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::work::lost_copy;
-use muster_model::{AppName, Failure, HostStandbys, StandbyCopy, is_path_name};
+use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
 
-/// Number of files per volume that the periodic check looks for. A failover counts all files.
-const POLLED_FILES_MAX: u64 = 1000;
-
-/// Stops offering the fallbacks from which somebody has deleted files, unless a takeover already waits for them.
-pub async fn withdraw_damaged(host: &impl Host) -> Result<(), Failure> {
+/// Stops offering the fallbacks of which somebody has emptied a volume, unless a takeover already waits for them. A
+/// fallback that has only lost some files stays, because a user may prefer the rest to nothing.
+pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
     let read = |core: &Core| {
         let view = core.view();
         let mut all = view.state.standbys_of(view.me)?.fallbacks.clone();
@@ -24,14 +23,14 @@ pub async fn withdraw_damaged(host: &impl Host) -> Result<(), Failure> {
     };
     for (name, fallback) in host.query(read).await?.unwrap_or_default() {
         for volume in &fallback.volumes {
-            let check = || has_lost_files(host, volume, &fallback, POLLED_FILES_MAX);
+            let check = || has_lost_files(host, volume, &fallback, 1);
             // Another step may be renaming the files, so only a check under the lock counts.
             if check().await?
                 && let Ok(_lock) = host.lock(volume, Duration::ZERO).await
                 && check().await?
             {
-                tracing::warn!(volume, "files from before the move are missing");
-                host.report(StandbyEvent::FallbackDamaged(name.clone())).await?;
+                tracing::warn!(volume, "the files from before the move are gone");
+                host.report(StandbyEvent::FallbackEmptied(name.clone())).await?;
             }
         }
     }
@@ -73,11 +72,10 @@ pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    (fallback, report): (&StandbyCopy, &HostStandbys),
+    (fallback, waived): (&StandbyCopy, &BTreeSet<String>),
 ) -> Result<(), Failure> {
-    let is_waived = |name: &String| report.waived.get(name) == Some(&promotion.number);
     for name in promotion.volumes.values().map(|spec| &spec.name) {
-        if !is_waived(name) && has_lost_files(host, name, fallback, u64::MAX).await? {
+        if !waived.contains(name) && has_lost_files(host, name, fallback, u64::MAX).await? {
             return Err(lost_copy(name));
         }
     }
@@ -100,7 +98,7 @@ pub(crate) async fn install(
                 host.remove(&old).await?;
             }
         }
-        if !is_waived(name) && (!host.exists(name).await? || host.lacks_disk(name).await?) {
+        if !waived.contains(name) && (!host.exists(name).await? || host.lacks_disk(name).await?) {
             return Err(lost_copy(name));
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");

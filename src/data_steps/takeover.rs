@@ -9,7 +9,7 @@ use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
 use muster_logic::volumes::moves;
-use muster_logic::volumes::standby::work::{incoming_takeover, lost_copy, work};
+use muster_logic::volumes::standby::work::{incoming_takeover, is_waived, lost_copy, work};
 use muster_model::{AppName, Failure, HostStandbys, Replay, Takeover, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
@@ -32,7 +32,7 @@ pub async fn complete(
     let volumes = names.clone();
     let read = move |core: &Core| {
         let is_blocked = volumes.iter().any(|name| is_half_installed(&core.view(), name));
-        (core.state().standbys_of(core.me()).cloned().unwrap_or_default(), is_blocked)
+        (own_report(core), is_blocked)
     };
     let (report, is_blocked) = host.query(read).await?;
     if names.iter().all(|name| report.done.get(name) >= Some(&promotion.number)) {
@@ -43,9 +43,10 @@ pub async fn complete(
     }
     // A plan that this host has made but cannot store would be lost in a crash.
     host.commit(Event::Timer).await?;
+    let waived = host.query(waived_volumes).await?;
     match report.fallbacks.get(&promotion.copy).filter(|old| old.number + 1 == promotion.number) {
-        Some(old) => fallback::install(host, app, promotion, (old, &report)).await?,
-        None => install(host, app, promotion, &report).await?,
+        Some(old) => fallback::install(host, app, promotion, (old, &waived)).await?,
+        None => install(host, app, promotion, (&report, &waived)).await?,
     }
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
     host.observe().await;
@@ -57,7 +58,7 @@ async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    report: &HostStandbys,
+    (report, waived): (&HostStandbys, &BTreeSet<String>),
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
     let names = || promotion.volumes.values().map(|spec| &spec.name);
@@ -68,7 +69,7 @@ async fn install(
     for name in names().filter(|name| !stored.present.contains(*name)) {
         if is_installed(host, report, (copy, name), number).await? {
             installed.insert(name);
-        } else if report.waived.get(name) != Some(&number) {
+        } else if !waived.contains(name) {
             return Err(lost_copy(name));
         } else if host.content(Place::Part { copy, volume: name }).await? == Content::Files {
             damaged.insert(name.clone());
@@ -145,35 +146,26 @@ async fn is_installed(
 /// Returns the volumes whose takeover is blocked by a missing or incomplete copy, with the takeover numbers.
 /// The disk of the copy may only be late, so only a user can give it up.
 pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
-    let read = |core: &Core| {
-        let view = core.view();
-        let planned = view.plans.values().flat_map(|plan| plan.takeovers.keys());
-        let pending = planned.filter_map(|name| {
-            let takeover = incoming_takeover(&view, awaits_takeover(&view, name, view.me)?, name)?;
-            Some((name.clone(), takeover.clone()))
-        });
-        let own = view.state.standbys_of(view.me).cloned().unwrap_or_default();
-        (BTreeMap::from_iter(pending), own)
-    };
-    let (mut pending, own) = host.query(read).await?;
+    let read = |core: &Core| (awaited(core), waived_volumes(core), own_report(core));
+    let (mut pending, waived, own) = host.query(read).await?;
     let chosen = promotions(host).await?;
     for (name, copy) in own.copies_and_fallbacks() {
         let is_fallback = own.fallbacks.contains_key(name);
-        let awaited = Vec::from_iter(copy.volumes.iter().filter(|it| pending.contains_key(*it)));
-        let is_read = !is_fallback && !awaited.is_empty();
+        let parts = Vec::from_iter(copy.volumes.iter().filter(|it| pending.contains_key(*it)));
+        let is_read = !is_fallback && !parts.is_empty();
         let stored = if is_read { host.stored_copy(name).await? } else { None };
         let mut usable = BTreeSet::new();
-        for volume in awaited.iter().copied() {
+        for volume in parts.iter().copied() {
             let Takeover { from, number, .. } = &pending[volume];
-            let is_waived = own.waived.get(volume) == Some(number);
+            let is_accepted = waived.contains(volume);
             let is_there = match &stored {
                 Some(stored) => {
-                    is_waived
+                    is_accepted
                         || stored.present.contains(volume)
                         || is_installed(host, &own, (name, volume), *number).await?
                 }
                 None => {
-                    is_fallback && (is_waived || fallback::is_intact(host, volume, copy).await?)
+                    is_fallback && (is_accepted || fallback::is_intact(host, volume, copy).await?)
                 }
             };
             if is_there && (&copy.from, copy.number + 1) == (from, *number) {
@@ -181,11 +173,32 @@ pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
             }
         }
         // The other parts of a damaged copy only count if the takeover uses that copy.
-        if usable.len() == awaited.len() || chosen.iter().any(|promotion| promotion.copy == *name) {
+        if usable.len() == parts.len() || chosen.iter().any(|promotion| promotion.copy == *name) {
             pending.retain(|volume, _| !usable.contains(volume));
         }
     }
     Ok(pending.into_iter().map(|(name, takeover)| (name, takeover.number)).collect())
+}
+
+/// Returns the unfinished takeovers to this host, by volume.
+fn awaited(core: &Core) -> BTreeMap<String, Takeover> {
+    let view = core.view();
+    let planned = view.plans.values().flat_map(|plan| plan.takeovers.keys());
+    let pending = planned.filter_map(|name| {
+        let takeover = incoming_takeover(&view, awaits_takeover(&view, name, view.me)?, name)?;
+        Some((name.clone(), takeover.clone()))
+    });
+    pending.collect()
+}
+
+/// Returns the volumes whose unfinished takeover may use an incomplete copy.
+fn waived_volumes(core: &Core) -> BTreeSet<String> {
+    let (view, all) = (core.view(), awaited(core).into_iter());
+    all.filter(|(volume, it)| is_waived(&view, volume, it)).map(|(volume, _)| volume).collect()
+}
+
+fn own_report(core: &Core) -> HostStandbys {
+    core.state().standbys_of(core.me()).cloned().unwrap_or_default()
 }
 
 /// Returns the takeovers that this host has to complete, and has a record of the copy for.
@@ -198,13 +211,16 @@ async fn promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> 
 /// Lets a takeover from [`stuck`] continue with what is left of one volume. The other volumes keep their copies. If the
 /// copy as a whole is unusable, ends the takeover without the data, and sets the remains aside.
 pub async fn give_up(host: &impl Host, volume: &str, number: u64) -> Result<(), Failure> {
-    let read = |core: &Core| core.state().standbys_of(core.me()).cloned().unwrap_or_default();
-    let own = host.query(read).await?;
+    let (own, pending) = host.query(|core| (own_report(core), awaited(core))).await?;
+    let Some(takeover) = pending.get(volume).filter(|it| it.number == number) else {
+        return Ok(());
+    };
+    host.report(StandbyEvent::Waived(volume.to_owned(), (number, takeover.at))).await?;
     for StandbyPromotion { copy, volumes, .. } in promotions(host).await? {
         if volumes.values().any(|spec| spec.name == volume)
             && (own.fallbacks.contains_key(&copy) || host.stored_copy(&copy).await?.is_some())
         {
-            return host.report(StandbyEvent::Waived(volume.to_owned(), number)).await;
+            return Ok(());
         }
     }
     for (copy, _) in own.copies.iter().filter(|(_, copy)| copy.volumes.contains(volume)) {

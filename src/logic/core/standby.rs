@@ -11,7 +11,7 @@ use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
     AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,
-    StandbyCopy,
+    StandbyCopy, WallSeconds,
 };
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another coordinator.
@@ -38,10 +38,10 @@ pub enum StandbyEvent {
     MoveStep((RequestId, Step), Result<(), String>),
     /// The host is about to seal the data of a move, and has counted the files of these items.
     Counted(RequestId, BTreeMap<String, u64>),
-    /// Somebody has deleted files of the fallback with this name.
-    FallbackDamaged(String),
-    /// A user lets the takeover with this number continue with what is left of a volume's copy.
-    Waived(String, u64),
+    /// Somebody has emptied a part of the fallback with this name.
+    FallbackEmptied(String),
+    /// A user lets the takeover with this number and time continue with what is left of a volume's copy.
+    Waived(String, (u64, WallSeconds)),
     /// The host has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),
     /// The host has done or seen something for synchronous replication.
@@ -101,11 +101,10 @@ impl Core {
                     set.n_files = n_files;
                 }
             }
-            StandbyEvent::FallbackDamaged(name) => _ = report.fallbacks.remove(&name),
+            StandbyEvent::FallbackEmptied(name) => _ = report.fallbacks.remove(&name),
             StandbyEvent::Cleared(volume, number) => _ = report.cleared.insert(volume, number),
-            StandbyEvent::Waived(volume, number) => _ = report.waived.insert(volume, number),
+            StandbyEvent::Waived(volume, takeover) => _ = report.waived.insert(volume, takeover),
             StandbyEvent::TookOver(volumes, number) => {
-                report.waived.retain(|volume, _| !volumes.contains(volume));
                 report.cleared.retain(|volume, _| !volumes.contains(volume));
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
                 report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));

@@ -25,10 +25,10 @@ pub struct HostStandbys {
     /// entry, a volume of that name has older data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cleared: BTreeMap<String, u64>,
-    /// The volumes that a user has allowed to start on an incomplete copy, with the number of the unfinished
-    /// [`Takeover`].
+    /// The volumes that a user has allowed to start on an incomplete copy, with the number and time of that
+    /// [`Takeover`]. Numbers alone start over with another volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub waived: BTreeMap<String, u64>,
+    pub waived: BTreeMap<String, (u64, WallSeconds)>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host
     /// stops writing to them without contact to more than half of these members, so as many others may decide.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -10,6 +10,7 @@ use muster_logic::volumes::standby::sync::{
     Recovery, SyncState, in_sync, is_replayed, recoveries, states,
 };
 use muster_logic::volumes::standby::sync_gaps::was_stopped;
+use muster_logic::volumes::standby::work::is_waived;
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, WallSeconds, database_name};
 
@@ -18,9 +19,13 @@ const CHECK_SECONDS_MAX: u64 = 120;
 const UNSURE: &str = "its log was replayed, but commits no longer waited for it in the end";
 const NOT_CHECKED: &str = "its log has not been checked yet";
 
-/// The results of takeovers, by the name of the database.
+/// The results of takeovers.
 #[derive(Debug, Default)]
-pub struct Outcomes(BTreeMap<String, Recovery>);
+pub struct Outcomes {
+    databases: BTreeMap<String, Recovery>,
+    /// The volumes that started on a copy from which files were missing.
+    incomplete: BTreeSet<String>,
+}
 
 impl Outcomes {
     /// Returns the results of the takeovers of an app's volumes.
@@ -29,36 +34,42 @@ impl Outcomes {
         app: &AppName,
         takeovers: impl IntoIterator<Item = (&'t String, &'t Takeover)>,
     ) -> Self {
-        let mut all = BTreeMap::new();
+        let mut all = Self::default();
         for (volume, takeover) in takeovers {
             let known = recoveries(view, volume, takeover);
-            all.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
+            all.databases.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
+            all.incomplete.extend(is_waived(view, volume, takeover).then(|| volume.clone()));
         }
-        Self(all)
+        all
     }
 
     /// Drops the databases of other apps, which this app's members must not see.
     #[must_use]
     pub fn only(mut self, app: &AppName) -> Self {
-        self.0.retain(|name, _| name.split_once('/').is_some_and(|(own, _)| own == app.as_str()));
+        self.databases
+            .retain(|name, _| name.split_once('/').is_some_and(|(own, _)| own == app.as_str()));
         self
     }
 
     /// Returns true if the report of a takeover should wait for the new host.
     pub fn is_awaited(&self, takeover: &Takeover, now: WallSeconds) -> bool {
-        self.0.values().any(|recovery| *recovery == Recovery::Pending)
+        self.databases.values().any(|recovery| *recovery == Recovery::Pending)
             && now.0.saturating_sub(takeover.at.0) < CHECK_SECONDS_MAX
     }
 
-    /// Describes the losses if there are databases. The copy was `age` seconds old.
+    /// Describes the losses if there are databases or missing files. The copy was `age` seconds old.
     pub fn describe(&self, age: u64) -> Option<String> {
         let age = format_age(age);
         // The text may be cut off, so losses come first.
-        let mut parts = Vec::from_iter(self.0.iter().filter_map(|(name, recovery)| {
+        let mut parts = Vec::from_iter(self.missing_files());
+        parts.extend(self.databases.iter().filter_map(|(name, recovery)| {
             let reason = problem(recovery)?;
-            Some(format!("`{name}` may have lost the commits of the last {age} ({reason})"))
+            Some(match self.incomplete.is_empty() {
+                true => format!("`{name}` may have lost the commits of the last {age} ({reason})"),
+                false => format!("`{name}` may have lost data of any age"),
+            })
         }));
-        let kept = self.0.iter().filter(|(_, recovery)| **recovery == Recovery::Complete);
+        let kept = self.databases.iter().filter(|(_, recovery)| **recovery == Recovery::Complete);
         let kept = Vec::from_iter(kept.map(|(name, _)| format!("`{name}`")));
         if kept.is_empty() {
             parts.extend((!parts.is_empty()).then(|| format!("any other data is up to {age} old")));
@@ -74,11 +85,17 @@ impl Outcomes {
     /// Describes the loss of one service, to follow "failed over from `h1`".
     pub(crate) fn describe_one(&self, name: &str, age: u64) -> String {
         let age = format_age(age);
-        match self.0.get(name).map(problem) {
-            None => format!(", losing the last {age}"),
-            Some(None) => " with every commit".to_owned(),
-            Some(Some(reason)) => format!(", and may have lost the last {age}: {reason}"),
+        match (self.databases.get(name).map(problem), self.missing_files()) {
+            (Some(None), _) => " with every commit".to_owned(),
+            (_, Some(missing)) => format!(", and may have lost data of any age: {missing}"),
+            (None, None) => format!(", losing the last {age}"),
+            (Some(Some(reason)), None) => format!(", and may have lost the last {age}: {reason}"),
         }
+    }
+
+    fn missing_files(&self) -> Option<String> {
+        let names = Vec::from_iter(self.incomplete.iter().map(String::as_str)).join("`, `");
+        (!names.is_empty()).then(|| format!("files were missing from the copy of `{names}`"))
     }
 }
 

@@ -306,6 +306,22 @@ fn failover_of_a_copy_that_was_behind_says_why() {
 }
 
 #[test]
+fn loss_is_not_bounded_if_files_were_missing_from_the_copy() {
+    let mut cluster = cluster("/data", SYNC);
+    let takeover = take_over(&mut cluster, &[DB]);
+    let mut report = HostStandbys::default();
+    report.done.insert("shop_data".to_owned(), 1);
+    report.waived.insert("shop_data".to_owned(), (takeover.number, takeover.at));
+    cluster.report_standbys(2, &report);
+    let expected = ": files were missing from the copy of `shop_data`; `shop/db` may have lost data of any age";
+    assert!(losses(&cluster, 131).unwrap().starts_with(expected));
+
+    report.waived.insert("shop_data".to_owned(), (takeover.number, WallSeconds(1)));
+    cluster.report_standbys(2, &report);
+    assert_eq!(losses(&cluster, 131), may_have_lost("the copy had no log"));
+}
+
+#[test]
 fn promotion_promises_nothing_while_the_old_host_may_commit() {
     let mut cluster = cluster("/data", SYNC);
     session(&mut cluster, 1, 1);

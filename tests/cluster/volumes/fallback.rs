@@ -76,8 +76,24 @@ fn old_files_do_not_take_over_once_a_part_is_deleted() {
 }
 
 #[test]
-fn old_files_do_not_take_over_once_a_volume_has_lost_a_file() {
-    assert_no_failover_after("rm /var/lib/docker/volumes/notes_data/_data/log");
+fn old_files_do_not_take_over_once_a_volume_is_emptied() {
+    assert_no_failover_after("rm /var/lib/docker/volumes/notes_data/_data/*");
+}
+
+#[test]
+fn old_files_that_lost_a_file_only_take_over_with_consent() {
+    let cluster = move_without_a_copy();
+    let sh = |line: &str| cluster.shell("h1", Path::new("/srv/notes"), line).success();
+    sh("rm /var/lib/docker/volumes/notes_data/_data/other");
+    cluster.control(&["kill", "h2"]);
+    wait_for("`ps` names the command", LONG_TIMEOUT, || {
+        sh("MUSTER ps --json").contains("muster volume forget notes_data")
+    });
+    assert!(cluster.containers("h1", "notes").is_empty());
+
+    sh("MUSTER volume forget --yes notes_data");
+    wait_for("the app is back", LONG_TIMEOUT, || !cluster.containers("h1", "notes").is_empty());
+    assert_eq!(cluster.docker_exec("h1", "notes", READ).trim(), "old\nold\nold\n1000:750");
 }
 
 #[test]

@@ -120,7 +120,7 @@ impl World {
         let n_copies = n_fallbacks + orphaned.len() + unneeded.len();
         if n_copies + cancelled.len() + takeovers.len() + former.len() > 0 {
             self.spawn(host, "standby".to_owned(), async move |agent| {
-                _ = fallback::withdraw_damaged(&agent).await;
+                _ = fallback::withdraw_emptied(&agent).await;
                 for name in cancelled {
                     _ = legacy::cancel_move(&agent, &name).await;
                 }

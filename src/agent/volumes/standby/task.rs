@@ -95,7 +95,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 log(&reason);
             }
         }
-        if has_fallbacks && let Err(failure) = fallback::withdraw_damaged(&host).await {
+        if has_fallbacks && let Err(failure) = fallback::withdraw_emptied(&host).await {
             log(&failure.reason);
         }
         for (app, promotion) in takeovers.iter().filter(|(_, promotion)| is_idle(&promotion.copy)) {

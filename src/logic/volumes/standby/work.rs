@@ -237,6 +237,12 @@ pub fn incoming_takeover<'a>(
     (takeover.host == *view.me && !takeover.moved).then_some(takeover)
 }
 
+/// Returns true if a user has let a takeover continue although files were missing from the copy of a volume.
+pub fn is_waived(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
+    let waived = view.state.standbys_of(&takeover.host).and_then(|it| it.waived.get(volume));
+    waived == Some(&(takeover.number, takeover.at))
+}
+
 /// Returns the standby copies that have yet to become these volumes.
 ///
 /// # Errors

@@ -66,6 +66,9 @@ fn assert_forget_keeps(damage: &str, files: &str) {
     sh(cluster, "h2", &format!("MUSTER {forget} -y")).success();
     app.assert_runs("h2", files);
     assert_eq!(cluster.docker_exec("h2", "notes", "ls /rows"), "row");
+    wait_for("`ps` reports the loss", LONG_TIMEOUT, || {
+        app.reason("h2").contains("files were missing from the copy of `/srv/pool/notes/data`")
+    });
 }
 
 #[test]
