@@ -39,7 +39,7 @@ const HEADER_TIMEOUT_SECONDS: u64 = 365 * 24 * 3600;
 /// Engine 20.10, the first version with everything that muster needs (`platform` when creating containers, log
 /// drivers).
 const API_VERSION_MIN: ApiVersion = ApiVersion { major: 1, minor: 41 };
-/// The newest version that muster has been tested with.
+/// The newest version to ask for. Each version may change behaviour, so run `make test-engines` before raising it.
 const API_VERSION_MAX: ApiVersion = ApiVersion { major: 1, minor: 53 };
 
 /// A version of the Docker Engine API.
