@@ -11,8 +11,8 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::work::lost_copy;
 use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
 
-/// Stops offering the fallbacks of which somebody has emptied a volume, unless a takeover already waits for them. A
-/// fallback that has only lost some files stays, because a user may prefer the rest to nothing.
+/// Withdraws each fallback that has an emptied volume, unless a takeover is waiting for it. Partly deleted fallbacks
+/// stay available, because the remaining files may be better than nothing.
 pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
     let read = |core: &Core| {
         let view = core.view();
@@ -37,14 +37,13 @@ pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns true if the old files of a volume or folder are all there.
+/// Returns true if a fallback still has every file of a volume or folder.
 pub(crate) async fn is_intact(
     host: &impl Host,
     name: &str,
     fallback: &StandbyCopy,
 ) -> Result<bool, Failure> {
-    let exists = host.exists(name).await?
-        || last_moved(host, name).await?.is_some_and(|old| old.at >= fallback.at);
+    let exists = host.exists(name).await? || find_aside(host, name, fallback).await?.is_some();
     Ok(exists
         && !host.lacks_disk(name).await?
         && !has_lost_files(host, name, fallback, u64::MAX).await?)
@@ -58,7 +57,7 @@ async fn has_lost_files(
     limit: u64,
 ) -> Result<bool, Failure> {
     let mut n_missing = fallback.n_files.get(name).map_or(0, |count| limit.min(*count));
-    let aside = last_moved(host, name).await?.filter(|old| old.at >= fallback.at);
+    let aside = find_aside(host, name, fallback).await?;
     for place in aside.map(|old| old.name()).into_iter().chain([name.to_owned()]) {
         if n_missing > 0 && host.exists(&place).await? {
             n_missing -= host.count_files(&place, n_missing).await?;
@@ -81,7 +80,7 @@ pub(crate) async fn install(
     }
     for (key, spec) in &promotion.volumes {
         let name = &spec.name;
-        if let Some(old) = last_moved(host, name).await?.filter(|old| old.at >= fallback.at) {
+        if let Some(old) = find_aside(host, name, fallback).await? {
             let old = old.name();
             let is_due = match host.content(Place::Volume(&old)).await? {
                 Content::Files => true,
@@ -104,6 +103,15 @@ pub(crate) async fn install(
         tracing::info!(volume = name, "the volume failed over to its files from before the move");
     }
     Ok(())
+}
+
+/// Returns the local copy that holds a fallback's folder, once that folder has been set aside.
+async fn find_aside(
+    host: &impl Host,
+    name: &str,
+    fallback: &StandbyCopy,
+) -> Result<Option<SetAsideVolume>, Failure> {
+    Ok(last_moved(host, name).await?.filter(|old| old.at >= fallback.at))
 }
 
 /// Returns the newest local copy that a move has left of a folder. Docker volumes keep their names.

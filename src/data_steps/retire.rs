@@ -23,7 +23,7 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
-        add_logs(host, name, &stored).await;
+        try_install_logs(host, name, &stored).await;
         let now = host.now().await;
         for volume in &stored.state.volumes {
             host.set_content_aside((volume, Place::Part { copy: name, volume }), reason, now)
@@ -33,8 +33,8 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     remove_copy(host, name).await
 }
 
-/// Adds the logs of databases to a copy that is worth keeping even without them.
-pub(crate) async fn add_logs(host: &impl Host, name: &str, copy: &StoredCopy) {
+/// Installs the write-ahead logs in a copy. Ignores failures, because the copy is still useful without them.
+pub(crate) async fn try_install_logs(host: &impl Host, name: &str, copy: &StoredCopy) {
     if let Err(failure) = host.install_logs(name, copy).await {
         tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
     }
@@ -53,7 +53,7 @@ pub async fn former_volume(
     Former { spec, number, at }: Former,
 ) -> Result<(), Failure> {
     let _lock = host.lock(&spec.name, Duration::ZERO).await?;
-    // The volume has the last writes before the failure, and is set aside once its disk is back.
+    // Wait for the disk, because the volume holds the writes that the standby copy missed.
     if host.lacks_disk(&spec.name).await? {
         return Ok(());
     }

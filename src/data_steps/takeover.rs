@@ -82,7 +82,12 @@ async fn install(
     let StoredCopy { state, mut present } = stored;
     if !damaged.is_empty() {
         present.extend(damaged.iter().cloned());
-        retire::add_logs(host, copy, &StoredCopy { state: state.clone(), present: damaged }).await;
+        retire::try_install_logs(
+            host,
+            copy,
+            &StoredCopy { state: state.clone(), present: damaged },
+        )
+        .await;
     }
     for (key, spec) in &promotion.volumes {
         let (name, part) = (&spec.name, Place::Part { copy, volume: &spec.name });
@@ -146,9 +151,9 @@ async fn is_installed(
 /// Returns the volumes whose takeover is blocked by a missing or incomplete copy, with the takeover numbers.
 /// The disk of the copy may only be late, so only a user can give it up.
 pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
-    let read = |core: &Core| (awaited(core), waived_volumes(core), own_report(core));
+    let read = |core: &Core| (pending_takeovers(core), waived_volumes(core), own_report(core));
     let (mut pending, waived, own) = host.query(read).await?;
-    let chosen = promotions(host).await?;
+    let chosen = pending_promotions(host).await?;
     for (name, copy) in own.copies_and_fallbacks() {
         let is_fallback = own.fallbacks.contains_key(name);
         let parts = Vec::from_iter(copy.volumes.iter().filter(|it| pending.contains_key(*it)));
@@ -157,15 +162,15 @@ pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
         let mut usable = BTreeSet::new();
         for volume in parts.iter().copied() {
             let Takeover { from, number, .. } = &pending[volume];
-            let is_accepted = waived.contains(volume);
+            let has_waiver = waived.contains(volume);
             let is_there = match &stored {
                 Some(stored) => {
-                    is_accepted
+                    has_waiver
                         || stored.present.contains(volume)
                         || is_installed(host, &own, (name, volume), *number).await?
                 }
                 None => {
-                    is_fallback && (is_accepted || fallback::is_intact(host, volume, copy).await?)
+                    is_fallback && (has_waiver || fallback::is_intact(host, volume, copy).await?)
                 }
             };
             if is_there && (&copy.from, copy.number + 1) == (from, *number) {
@@ -180,8 +185,8 @@ pub async fn stuck(host: &impl Host) -> Result<BTreeMap<String, u64>, Failure> {
     Ok(pending.into_iter().map(|(name, takeover)| (name, takeover.number)).collect())
 }
 
-/// Returns the unfinished takeovers to this host, by volume.
-fn awaited(core: &Core) -> BTreeMap<String, Takeover> {
+/// Returns the takeovers that this host has yet to complete, keyed by volume.
+fn pending_takeovers(core: &Core) -> BTreeMap<String, Takeover> {
     let view = core.view();
     let planned = view.plans.values().flat_map(|plan| plan.takeovers.keys());
     let pending = planned.filter_map(|name| {
@@ -191,9 +196,9 @@ fn awaited(core: &Core) -> BTreeMap<String, Takeover> {
     pending.collect()
 }
 
-/// Returns the volumes whose unfinished takeover may use an incomplete copy.
+/// Returns the volumes whose pending takeover may use an incomplete copy.
 fn waived_volumes(core: &Core) -> BTreeSet<String> {
-    let (view, all) = (core.view(), awaited(core).into_iter());
+    let (view, all) = (core.view(), pending_takeovers(core).into_iter());
     all.filter(|(volume, it)| is_waived(&view, volume, it)).map(|(volume, _)| volume).collect()
 }
 
@@ -201,8 +206,8 @@ fn own_report(core: &Core) -> HostStandbys {
     core.state().standbys_of(core.me()).cloned().unwrap_or_default()
 }
 
-/// Returns the takeovers that this host has to complete, and has a record of the copy for.
-async fn promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> {
+/// Returns the copies that pending takeovers will promote. Omits copies that this host no longer lists.
+async fn pending_promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> {
     let now = host.now().await;
     let all = host.query(move |core| work(&core.view(), now).takeovers).await?;
     Ok(all.into_iter().map(|(_, promotion)| promotion).collect())
@@ -211,12 +216,12 @@ async fn promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> 
 /// Lets a takeover from [`stuck`] continue with what is left of one volume. The other volumes keep their copies. If the
 /// copy as a whole is unusable, ends the takeover without the data, and sets the remains aside.
 pub async fn give_up(host: &impl Host, volume: &str, number: u64) -> Result<(), Failure> {
-    let (own, pending) = host.query(|core| (own_report(core), awaited(core))).await?;
+    let (own, pending) = host.query(|core| (own_report(core), pending_takeovers(core))).await?;
     let Some(takeover) = pending.get(volume).filter(|it| it.number == number) else {
         return Ok(());
     };
     host.report(StandbyEvent::Waived(volume.to_owned(), (number, takeover.at))).await?;
-    for StandbyPromotion { copy, volumes, .. } in promotions(host).await? {
+    for StandbyPromotion { copy, volumes, .. } in pending_promotions(host).await? {
         if volumes.values().any(|spec| spec.name == volume)
             && (own.fallbacks.contains_key(&copy) || host.stored_copy(&copy).await?.is_some())
         {

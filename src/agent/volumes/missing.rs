@@ -272,7 +272,7 @@ impl Cluster {
             for MissingData { name, .. } in &found {
                 storage.forget(name).await.map_err(failed)?;
             }
-            // Last, because the takeover may continue at once and record the identity of its data.
+            // This comes last, because `forget` would erase the identity that a resumed takeover records.
             for (name, number) in &stuck {
                 takeover::give_up(&self.local_host(), name, *number).await.map_err(step_failed)?;
             }

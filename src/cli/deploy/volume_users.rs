@@ -87,7 +87,7 @@ impl WaitArgs {
         Ok(())
     }
 
-    /// Says whose progress follows, because the command named another app.
+    /// Names the app whose progress is printed next, since it is not the one on the command line.
     pub(crate) fn announce_other_app(&self, app: &AppName, context: &Context) {
         if !self.detach {
             context.printer.say(&format!("waiting for app `{app}`, which uses the same data"));

@@ -40,7 +40,7 @@ pub enum StandbyEvent {
     Counted(RequestId, BTreeMap<String, u64>),
     /// Somebody has emptied a part of the fallback with this name.
     FallbackEmptied(String),
-    /// A user lets the takeover with this number and time continue with what is left of a volume's copy.
+    /// A user has accepted an incomplete copy of a volume, for the takeover with this number and time.
     Waived(String, (u64, WallSeconds)),
     /// The host has begun or ended its part in a snapshot of an app.
     Snapshot(AppName, SnapshotReport),

@@ -1,4 +1,4 @@
-//! What `volume failover` leaves for the app's coordinator to plan.
+//! A pending `volume failover`, which the app's coordinator has yet to plan.
 
 use muster_model::{HostId, Moment};
 

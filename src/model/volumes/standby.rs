@@ -25,8 +25,8 @@ pub struct HostStandbys {
     /// entry, a volume of that name has older data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cleared: BTreeMap<String, u64>,
-    /// The volumes that a user has allowed to start on an incomplete copy, with the number and time of that
-    /// [`Takeover`]. Numbers alone start over with another volume.
+    /// Volumes that a user has allowed to start from an incomplete copy, with the number and time of the [`Takeover`].
+    /// The time is needed because numbering restarts when a volume is recreated.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waived: BTreeMap<String, (u64, WallSeconds)>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host

@@ -81,7 +81,7 @@ fn old_files_do_not_take_over_once_a_volume_is_emptied() {
 }
 
 #[test]
-fn old_files_that_lost_a_file_only_take_over_with_consent() {
+fn incomplete_fallback_takes_over_only_after_forget() {
     let cluster = move_without_a_copy();
     let sh = |line: &str| cluster.shell("h1", Path::new("/srv/notes"), line).success();
     sh("rm /var/lib/docker/volumes/notes_data/_data/other");

@@ -11,7 +11,7 @@ use muster_api::{DataForgotten, ForgetData, MissingData};
 ///
 /// Services wait while a volume or folder that they have used is not on its disk, because the disk may only be late. After
 /// this command, they start with whatever is in its place now, which is usually nothing. No file is deleted, and a standby
-/// copy becomes a local copy for 7 days. If a failover waits because its copy has lost files, it continues with the rest.
+/// copy becomes a local copy for 7 days. A failover that is blocked by missing files goes ahead with the remaining ones.
 #[derive(Debug, clap::Args)]
 pub(super) struct ForgetArgs {
     /// Only on this host

@@ -237,7 +237,7 @@ pub fn incoming_takeover<'a>(
     (takeover.host == *view.me && !takeover.moved).then_some(takeover)
 }
 
-/// Returns true if a user has let a takeover continue although files were missing from the copy of a volume.
+/// Returns true if a user has accepted an incomplete copy of a volume for this takeover.
 pub fn is_waived(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
     let waived = view.state.standbys_of(&takeover.host).and_then(|it| it.waived.get(volume));
     waived == Some(&(takeover.number, takeover.at))

@@ -50,7 +50,7 @@ fn protect_with_a_volume(cluster: &Cluster) -> App<'_> {
     app
 }
 
-/// Damages the copy of the folder after h1 has failed, accepts the loss, and expects these files to remain.
+/// Blocks a failover by deleting a file from the copy, runs `damage`, and expects `files` after `volume forget`.
 fn assert_forget_keeps(damage: &str, files: &str) {
     let cluster = &with_disks(2, &["busybox:1"]);
     let app = protect_with_a_volume(cluster);

@@ -107,7 +107,7 @@ volumes: {data: {external: true, name: owner_data}}
     cluster.docker_exec("h1", "owner", "rm /data/one");
     sh(cluster, "h1", "MUSTER backup run").success();
 
-    // Only the second app needs the deleted file to start.
+    // The second app cannot start without the deleted file; the first can.
     sh(cluster, "h1", "MUSTER restore -y --timeout 25s owner").assert_exit(3, "reader");
     owner.assert_runs("h1", "two");
     let old = "$(docker volume ls -q | grep owner_data.old-)";
