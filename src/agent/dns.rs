@@ -27,9 +27,9 @@ use muster_runtime::telemetry::chain;
 
 /// Maximum wait for passing the sockets from or to the interim resolver.
 const SUCCESSION_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to delay queries of unknown containers. A new container may send queries before this host knows its
-/// address.
-const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(2);
+/// How long to hold the queries of unknown containers. A busy Docker reports the address of a new container seconds
+/// after its program has started. A refusal fails the lookup, so this is as long as glibc would keep trying.
+const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(10);
 /// Interval between attempts to listen while the address does not exist yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between reads of this host's resolver configuration. Reading it detects every kind of change: in place, by

@@ -332,7 +332,7 @@ fn run_before_up(cluster: &Cluster) {
     let file = "services:
   web: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL, environment: [V=$V] }
   db: { image: 'busybox:1', command: sleep 1d, stop_signal: SIGKILL }
-  tool: { image: 'busybox:1', profiles: [tools], command: nslookup -type=a db, depends_on: [db] }
+  tool: { image: 'busybox:1', profiles: [tools], command: nslookup -type=a -timeout=10 db, depends_on: [db] }
 ";
     let project = Project::new(cluster, "once", file);
     let version = |command: &str| project.run(&format!("{command} web sh -c 'echo $V'")).success();
