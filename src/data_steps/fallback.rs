@@ -1,14 +1,14 @@
 //! Takes data back from the host that it has just moved to, with the files that the move has left here.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::damage::Pending;
 use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::handover::awaits_takeover;
-use muster_logic::volumes::standby::work::lost_copy;
+use muster_logic::volumes::standby::damage::Damage;
 use muster_model::{AppName, Failure, StandbyCopy, is_path_name};
 
 /// Withdraws each fallback that has an emptied volume, unless a takeover is waiting for it. Partly deleted fallbacks
@@ -23,7 +23,7 @@ pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
     };
     for (name, fallback) in host.query(read).await?.unwrap_or_default() {
         for volume in &fallback.volumes {
-            let check = || has_lost_files(host, volume, &fallback, 1);
+            let check = || is_emptied(host, volume, &fallback);
             // Another step may be renaming the files, so only a check under the lock counts.
             if check().await?
                 && let Ok(_lock) = host.lock(volume, Duration::ZERO).await
@@ -37,33 +37,54 @@ pub async fn withdraw_emptied(host: &impl Host) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns true if a fallback still has every file of a volume or folder.
-pub(crate) async fn is_intact(
-    host: &impl Host,
-    name: &str,
-    fallback: &StandbyCopy,
-) -> Result<bool, Failure> {
-    let exists = host.exists(name).await? || find_aside(host, name, fallback).await?.is_some();
-    Ok(exists
-        && !host.lacks_disk(name).await?
-        && !has_lost_files(host, name, fallback, u64::MAX).await?)
-}
-
-/// Returns true if the disk of a volume or folder has fewer of its files than it had at the move, and fewer than `limit`.
-async fn has_lost_files(
-    host: &impl Host,
-    name: &str,
-    fallback: &StandbyCopy,
-    limit: u64,
-) -> Result<bool, Failure> {
-    let mut n_missing = fallback.n_files.get(name).map_or(0, |count| limit.min(*count));
-    let aside = find_aside(host, name, fallback).await?;
-    for place in aside.map(|old| old.name()).into_iter().chain([name.to_owned()]) {
-        if n_missing > 0 && host.exists(&place).await? {
-            n_missing -= host.count_files(&place, n_missing).await?;
+/// Returns true if the disk of a volume or folder has none of the files that it had at the move.
+async fn is_emptied(host: &impl Host, name: &str, fallback: &StandbyCopy) -> Result<bool, Failure> {
+    if fallback.checksums.get(name).is_none_or(|expected| expected.n_files == 0) {
+        return Ok(false);
+    }
+    for place in places(host, name, fallback).await? {
+        if host.has_files(&place).await? {
+            return Ok(false);
         }
     }
-    Ok(n_missing > 0 && !host.lacks_disk(name).await?)
+    Ok(!host.lacks_disk(name).await?)
+}
+
+/// Returns how a volume or folder of a fallback differs from what it was at the move.
+pub(crate) async fn check(
+    host: &impl Host,
+    name: &str,
+    fallback: &StandbyCopy,
+) -> Result<Option<Damage>, Failure> {
+    let places = places(host, name, fallback).await?;
+    if places.is_empty() || host.lacks_disk(name).await? {
+        return Ok(Some(Damage::Missing));
+    }
+    let Some(expected) = fallback.checksums.get(name) else { return Ok(None) };
+    let mut n_found = 0;
+    for place in places {
+        let found = host.checksum(&place).await?;
+        if found == *expected {
+            return Ok(None);
+        }
+        n_found = found.n_files.max(n_found);
+    }
+    Ok(Some(Damage::of_files(expected.n_files, n_found)))
+}
+
+/// Returns the volumes that may hold the old files. Both exist while a folder is being set aside or put back.
+async fn places(
+    host: &impl Host,
+    name: &str,
+    fallback: &StandbyCopy,
+) -> Result<Vec<String>, Failure> {
+    let (aside, mut places) = (find_aside(host, name, fallback).await?, Vec::new());
+    for place in aside.map(|old| old.name()).into_iter().chain([name.to_owned()]) {
+        if host.exists(&place).await? {
+            places.push(place);
+        }
+    }
+    Ok(places)
 }
 
 /// Makes the old files the volumes again.
@@ -71,11 +92,11 @@ pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    (fallback, waived): (&StandbyCopy, &BTreeSet<String>),
+    (fallback, pending): (&StandbyCopy, &Pending),
 ) -> Result<(), Failure> {
     for name in promotion.volumes.values().map(|spec| &spec.name) {
-        if !waived.contains(name) && has_lost_files(host, name, fallback, u64::MAX).await? {
-            return Err(lost_copy(name));
+        if let Some(damage) = pending.check_fallback(host, &promotion.copy, name).await? {
+            return Err(damage.failure(name));
         }
     }
     for (key, spec) in &promotion.volumes {
@@ -97,8 +118,9 @@ pub(crate) async fn install(
                 host.remove(&old).await?;
             }
         }
-        if !waived.contains(name) && (!host.exists(name).await? || host.lacks_disk(name).await?) {
-            return Err(lost_copy(name));
+        let is_missing = !host.exists(name).await? || host.lacks_disk(name).await?;
+        if is_missing && !pending.waived.contains(name) {
+            return Err(Damage::Missing.failure(name));
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");
     }
@@ -111,7 +133,7 @@ async fn find_aside(
     name: &str,
     fallback: &StandbyCopy,
 ) -> Result<Option<SetAsideVolume>, Failure> {
-    Ok(last_moved(host, name).await?.filter(|old| old.at >= fallback.at))
+    Ok(last_moved(host, name).await?.filter(|old| Some(old.at) >= fallback.aside_since))
 }
 
 /// Returns the newest local copy that a move has left of a folder. Docker volumes keep their names.

@@ -6,7 +6,10 @@ use std::time::Duration;
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::aside::Reason;
-use muster_model::{Failure, HostId, StandbyCopy, VolumeSpec, WallSeconds, split_foreign_key};
+use muster_logic::volumes::standby::damage::Damage;
+use muster_model::{
+    CopyLog, DataChecksum, Failure, HostId, StandbyCopy, VolumeSpec, WallSeconds, split_foreign_key,
+};
 
 /// Where files are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,8 +41,10 @@ pub enum Content {
 pub struct StoredCopy {
     /// The copy's state after the last update.
     pub state: StandbyCopy,
-    /// The parts that are still in place, with all their files.
+    /// The parts that are still as that update left them.
     pub present: BTreeSet<String>,
+    /// The parts that are in place, but whose files have changed.
+    pub damage: BTreeMap<String, Damage>,
 }
 
 /// The core and the disks of one host. The name of a managed folder is its path. Each change is atomic, and on the disk
@@ -87,12 +92,11 @@ pub trait Host: Sync {
     /// Reports what `place` contains. Fails if its volume does not exist.
     fn content(&self, place: Place<'_>) -> impl Future<Output = Result<Content, Failure>> + Send;
 
-    /// Counts the files in a volume, up to `limit`. Fails if the volume does not exist.
-    fn count_files(
-        &self,
-        volume: &str,
-        limit: u64,
-    ) -> impl Future<Output = Result<u64, Failure>> + Send;
+    /// Returns true if a volume has anything but empty folders. Fails if the volume does not exist.
+    fn has_files(&self, volume: &str) -> impl Future<Output = Result<bool, Failure>> + Send;
+
+    /// Looks at every file in a volume. Fails if the volume does not exist.
+    fn checksum(&self, volume: &str) -> impl Future<Output = Result<DataChecksum, Failure>> + Send;
 
     /// Returns the containers that mount a volume and have not stopped.
     fn users(&self, name: &str) -> impl Future<Output = Result<BTreeSet<String>, Failure>> + Send;
@@ -172,12 +176,21 @@ pub trait Host: Sync {
         name: &str,
     ) -> impl Future<Output = Result<Option<StoredCopy>, Failure>> + Send;
 
-    /// Adds the logs that continue a standby copy to the copy's parts that are present. Returns for each database why
-    /// commits may be missing.
+    /// Returns why a log that continues a standby copy may lack commits. Changes nothing.
+    fn check_log(
+        &self,
+        name: &str,
+        copy: &StandbyCopy,
+        log: &CopyLog,
+    ) -> impl Future<Output = Result<Option<String>, Failure>> + Send;
+
+    /// Adds the logs that continue a standby copy to some of its parts. Returns for each database why commits may be
+    /// missing.
     fn install_logs(
         &self,
         name: &str,
-        copy: &StoredCopy,
+        copy: &StandbyCopy,
+        parts: &BTreeSet<String>,
     ) -> impl Future<Output = Result<BTreeMap<String, Option<String>>, Failure>> + Send;
 
     /// Deletes a standby copy, if it exists.

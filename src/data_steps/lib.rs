@@ -4,6 +4,7 @@
 //! implements that trait with Docker and real disks. The simulator implements it in memory, and interleaves other events
 //! and crashes between any two calls.
 
+pub mod damage;
 pub mod fallback;
 mod host;
 pub mod incoming;

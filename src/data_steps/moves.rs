@@ -49,7 +49,7 @@ async fn take<H: Host>(host: &H, task: &Task, locks: &mut Vec<H::Lock>) -> Resul
     let Task { step, set } = task;
     if *step == Step::Stop {
         await_release(host, task).await?;
-        return count_files(host, set).await;
+        return record_checksums(host, set).await;
     }
     let volumes = volumes(set);
     for volume in &volumes[locks.len()..] {
@@ -118,19 +118,19 @@ async fn await_release(host: &impl Host, task: &Task) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Counts the files of the items that stay behind as a fallback, so that the host notices if somebody deletes some.
-async fn count_files(host: &impl Host, set: &SetMove) -> Result<(), Failure> {
+/// Records the checksums of the items that stay behind as a fallback, so that the host notices if somebody changes them.
+async fn record_checksums(host: &impl Host, set: &SetMove) -> Result<(), Failure> {
     let moving = set.clone();
     let names = host.query(move |core| protected_items(&core.view(), &moving)).await?;
-    let mut n_files = BTreeMap::new();
+    let mut checksums = BTreeMap::new();
     for name in names {
         // The final sync reports data that cannot be read.
-        if let Ok(count) = host.count_files(&name, u64::MAX).await {
-            n_files.insert(name, count);
+        if let Ok(checksum) = host.checksum(&name).await {
+            checksums.insert(name, checksum);
         }
     }
-    if n_files != set.n_files {
-        host.report(StandbyEvent::Counted(set.id, n_files)).await?;
+    if checksums != set.checksums {
+        host.report(StandbyEvent::Checksums(set.id, checksums)).await?;
     }
     Ok(())
 }

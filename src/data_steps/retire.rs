@@ -1,15 +1,16 @@
 //! Removes or sets aside the copies and originals that no longer count.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fallback;
-use crate::host::{Host, Place, StoredCopy};
+use crate::host::{Host, Place};
 use muster_logic::core::StandbyEvent;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::folders;
 use muster_logic::volumes::standby::fallback::with_volume;
 use muster_logic::volumes::standby::work::{Former, orphan_reason};
-use muster_model::{Failure, WallSeconds};
+use muster_model::{Failure, StandbyCopy, WallSeconds};
 
 /// Deletes a standby copy.
 pub async fn unneeded_copy(host: &impl Host, name: &str) -> Result<(), Failure> {
@@ -23,7 +24,9 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
-        try_install_logs(host, name, &stored).await;
+        // A log is worth adding to a damaged part too.
+        let parts = stored.present.iter().chain(stored.damage.keys()).cloned().collect();
+        try_install_logs(host, name, &stored.state, &parts).await;
         let now = host.now().await;
         for volume in &stored.state.volumes {
             host.set_content_aside((volume, Place::Part { copy: name, volume }), reason, now)
@@ -34,8 +37,13 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
 }
 
 /// Installs the write-ahead logs in a copy. Ignores failures, because the copy is still useful without them.
-pub(crate) async fn try_install_logs(host: &impl Host, name: &str, copy: &StoredCopy) {
-    if let Err(failure) = host.install_logs(name, copy).await {
+pub(crate) async fn try_install_logs(
+    host: &impl Host,
+    name: &str,
+    copy: &StandbyCopy,
+    parts: &BTreeSet<String>,
+) {
+    if let Err(failure) = host.install_logs(name, copy, parts).await {
         tracing::warn!(copy = name, reason = failure.reason, "cannot add the logs to a copy");
     }
 }
@@ -94,11 +102,11 @@ pub async fn former_folder(host: &impl Host, path: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Returns the timestamp for the name of a moved folder. Despite clock skew, it is later than those of earlier moves, and
-/// no earlier than the current fallback's.
+/// Returns the timestamp for the name of a moved folder. Even if the clock has been set back, it is later than those of
+/// earlier moves.
 async fn time_of_move(host: &impl Host, path: &str) -> Result<WallSeconds, Failure> {
     let name = path.to_owned();
-    let since = host.query(move |core| Some(with_volume(&core.view(), &name)?.at)).await?;
+    let since = host.query(move |core| with_volume(&core.view(), &name)?.aside_since).await?;
     let last = fallback::last_moved(host, path).await?.map(|old| WallSeconds(old.at.0 + 1));
     Ok(since.into_iter().chain(last).fold(host.now().await, WallSeconds::max))
 }

@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
 use crate::Folder;
+use crate::stream::has_lost_newest;
 use crate::wal::{Layout, Reader, Record, number, parse_name, segment_name, segment_size};
 
 /// Value of `state` in `pg_control` after a clean shutdown. Such a server replays nothing.
@@ -23,11 +24,29 @@ const TEMPORARY: &str = "muster.tmp";
 ///
 /// If a disk fails or is full, so that another attempt may succeed.
 pub fn install(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<String>> {
-    let install = || {
+    with_log(volume, path, stream, Log::install)
+}
+
+/// Like [`install`], but changes nothing.
+///
+/// # Errors
+///
+/// If a disk fails.
+pub fn check(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<String>> {
+    with_log(volume, path, stream, |log| log.read()?.result())
+}
+
+fn with_log(
+    volume: &Path,
+    path: &str,
+    stream: &Path,
+    action: fn(&Log) -> io::Result<()>,
+) -> io::Result<Option<String>> {
+    let run = || {
         let data = Folder::open(volume)?.below(path)?;
-        Log::open(&data, Folder::open(stream)?)?.install()
+        action(&Log::open(&data, Folder::open(stream)?)?)
     };
-    match install() {
+    match run() {
         Ok(()) => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Some(error.to_string())),
         Err(error) if is_missing(&error) => Ok(Some(format!("cannot open the log: {error}"))),
@@ -56,6 +75,22 @@ struct Log {
     is_shut_down: bool,
 }
 
+/// What a stream adds to a copy.
+struct Continuation {
+    /// The last record in the copy's own log.
+    copied: Record,
+    /// The last record that recovery would reach with the stream.
+    last: Record,
+    /// Why commits may be missing after that.
+    problem: Option<String>,
+}
+
+impl Continuation {
+    fn result(self) -> io::Result<()> {
+        self.problem.map_or(Ok(()), |problem| Err(damage(problem)))
+    }
+}
+
 impl Log {
     fn open(data: &Folder, stream: Folder) -> io::Result<Self> {
         let mut control = Vec::new();
@@ -82,23 +117,39 @@ impl Log {
     }
 
     fn install(&self) -> io::Result<()> {
-        let size = self.layout.segment_size;
+        let (size, found) = (self.layout.segment_size, self.read()?);
+        let (start, end) = (found.copied.start, found.last.end);
+        if end > found.copied.end {
+            // In this order, each step leaves a longer beginning of the log.
+            (start / size..=(end - 1) / size).try_for_each(|segment| self.add(segment, end))?;
+        }
+        found.result()
+    }
+
+    fn read(&self) -> io::Result<Continuation> {
         let mut reader = Reader::new(self.layout, self.redo, |segment| self.own_segment(segment));
         let mut copied = None;
         while let Some(record) = reader.next()? {
             copied = Some(record);
         }
         let copied = copied.ok_or_else(|| damage("the copy's own log has no checkpoint"))?;
-        let first = copied.start / size;
-        let (last, problem) = self.follow(copied)?;
-        if last.end > copied.end {
-            if self.is_shut_down {
-                return Err(damage("the log is from after the server in the copy was shut down"));
-            }
-            // In this order, each step leaves a longer beginning of the log.
-            (first..=(last.end - 1) / size).try_for_each(|segment| self.add(segment, last.end))?;
+        let (last, mut problem) = self.follow(copied)?;
+        if last.end > copied.end && self.is_shut_down {
+            return Err(damage("the log is from after the server in the copy was shut down"));
         }
-        problem.map_or(Ok(()), |problem| Err(damage(problem)))
+        if problem.is_none() && self.lacks_end()? {
+            problem = Some("the end of the log is missing".to_owned());
+        }
+        Ok(Continuation { copied, last, problem })
+    }
+
+    /// Returns true if the newest segment of the stream has been deleted or truncated. What is left would be a valid log.
+    fn lacks_end(&self) -> io::Result<bool> {
+        let (size, names) = (self.layout.segment_size, self.stream.names()?);
+        let newest = names.iter().filter_map(|name| parse_name(name, size)).max();
+        let file = newest.map(|(_, segment)| self.streamed_segment(segment)).transpose()?.flatten();
+        let length = file.map(|file| file.metadata()).transpose()?.map(|found| found.len());
+        Ok(length != Some(size) || has_lost_newest(&names))
     }
 
     /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with the

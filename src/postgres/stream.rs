@@ -10,6 +10,8 @@ use crate::wal::{parse_name, segment_name, segment_size};
 
 /// Free space that a stream leaves on a large disk. On a small disk, it leaves a tenth.
 const RESERVE_MAX: u64 = 2 << 30;
+/// Prefix of an empty file that is named after the newest segment which the stream has had.
+const REACHED: &str = "reached-";
 
 /// What is in the folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +20,7 @@ pub struct Survey {
     pub range: Option<(String, String)>,
     /// Size of the segments in bytes.
     pub size: u64,
-    /// Whether a segment between others is missing.
+    /// Whether a segment other than the oldest is missing.
     pub has_gap: bool,
     /// Whether the disk has no room for more.
     pub is_full: bool,
@@ -44,9 +46,26 @@ pub fn survey(path: &Path) -> io::Result<Survey> {
     Ok(Survey {
         range: range.map(|(oldest, newest)| ((*oldest).to_owned(), (*newest).to_owned())),
         size: sizes.into_iter().fold(0, u64::saturating_add),
-        has_gap,
+        has_gap: has_gap || has_lost_newest(&names),
         is_full: free < RESERVE_MAX.min(total / 10),
     })
+}
+
+/// Records that a stream has reached a segment, so that its loss is noticed even after a restart.
+pub fn mark_reached(path: &Path, segment: &str) -> io::Result<()> {
+    let (folder, marker) = (Folder::open(path)?, format!("{REACHED}{segment}"));
+    match fs::File::create_new(folder.path().join(&marker)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        created => drop(created?),
+    }
+    let mut old = folder.names()?.into_iter().filter(|it| it.starts_with(REACHED) && *it < marker);
+    old.try_for_each(|name| fs::remove_file(folder.path().join(name)))
+}
+
+/// Returns true if the files of a stream end before a segment that it has reached.
+pub(crate) fn has_lost_newest(names: &[String]) -> bool {
+    let reached = names.iter().filter_map(|name| name.strip_prefix(REACHED)).max();
+    names.iter().filter_map(|name| segment_name(name)).max() < reached
 }
 
 /// Deletes the segments before `kept`, oldest first.

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::server::Server;
 use crate::wal::{Layout, PAGE_SIZE};
-use crate::{install, stream};
+use crate::{check, install, stream};
 
 const SIZE: usize = 1 << 20;
 const LAYOUT: Layout = Layout { system: 7, timeline: 1, segment_size: SIZE as u64 };
@@ -95,7 +95,10 @@ impl Standby {
     }
 
     fn install(&self) -> Option<String> {
-        install(self.0.path(), "data", &self.path("stream")).unwrap()
+        let [checked, installed] =
+            [check, install].map(|run| run(self.0.path(), "data", &self.path("stream")).unwrap());
+        assert_eq!(checked, installed);
+        installed
     }
 
     fn has(&self, log: &Log, end: usize) -> bool {
@@ -143,6 +146,24 @@ fn gap_or_damage_is_reported_and_what_precedes_it_is_kept() {
         let standby = Standby::new((&log, log.ends[3]), (&damaged, all));
         assert!(standby.install().unwrap().contains("is damaged"));
         assert!(standby.has(&log, before(flipped)));
+    }
+}
+
+#[test]
+fn loss_of_the_newest_segment_is_reported() {
+    let log = Log::new(1);
+    let losses: [fn(PathBuf); 2] =
+        [|path| fs::remove_file(path).unwrap(), |path| fs::write(path, "").unwrap()];
+    for lose in losses {
+        let standby = Standby::new((&log, log.ends[3]), (&log, log.bytes.len()));
+        let stream = standby.path("stream");
+        for segment in [3, 4, 4] {
+            stream::mark_reached(&stream, &LAYOUT.file_name(segment)).unwrap();
+        }
+        assert_eq!(check(standby.0.path(), "data", &stream).unwrap(), None);
+        assert!(standby.has(&log, log.ends[3]), "the check has changed the copy");
+        lose(standby.segment(4).with_extension("partial"));
+        assert_eq!(standby.install().as_deref(), Some("the end of the log is missing"));
     }
 }
 

@@ -2,10 +2,10 @@
 //! journal is beside these folders, where no container sees it. The copy of a managed folder is a hidden sibling of its
 //! path instead, so that it is on the right disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::aside::{self, Reason};
@@ -13,8 +13,9 @@ use crate::folders::Folders;
 use crate::storage::{PART_APP, Storage, find};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::volumes::standby::SUFFIX;
+use muster_logic::volumes::standby::damage::Damage;
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
-use muster_sync::{Journal, Likeness, Mark, Pass, Progress, Summary};
+use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
 
 /// Key of volumes with standby copies. No Compose file can have it.
 pub const KEY: &str = "muster:standby";
@@ -173,25 +174,36 @@ impl CopyLocation {
     /// no complete part is left. Changes nothing, because a disk may only be mounted late.
     pub async fn present(&self) -> Result<Option<StandbyCopy>, String> {
         let this = self.clone();
-        blocking(move || this.parts_where(Summary::is_present)).await
+        blocking(move || this.present_parts()).await
     }
 
-    /// Like [`Self::present`], but also leaves out the parts that have lost files. Lists all their folders.
-    pub async fn intact(&self) -> Result<Option<StandbyCopy>, String> {
-        let this = self.clone();
-        blocking(move || this.parts_where(Summary::is_complete)).await
-    }
-
-    fn parts_where(
+    /// Returns those of some parts whose files have changed since the last update. Looks at every file.
+    pub async fn damage(
         &self,
-        check: fn(&Summary, &Path) -> io::Result<bool>,
-    ) -> io::Result<Option<StandbyCopy>> {
+        parts: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Damage>, String> {
+        let this = self.clone();
+        let inspect = move || {
+            let (summary, mut all) =
+                (muster_sync::summary(&this.root, &this.journal)?, BTreeMap::new());
+            let Some(summary) = summary else { return Ok(all) };
+            for volume in parts {
+                if let Some((expected, found)) = summary.mismatch(&this.part(&volume))? {
+                    all.insert(volume, Damage::of_files(expected.n_files, found.n_files));
+                }
+            }
+            Ok(all)
+        };
+        blocking(inspect).await
+    }
+
+    fn present_parts(&self) -> io::Result<Option<StandbyCopy>> {
         let Some(summary) = muster_sync::summary(&self.root, &self.journal)? else {
             return Ok(None);
         };
         let mut copy: StandbyCopy = serde_json::from_str(&summary.note)?;
         for volume in std::mem::take(&mut copy.volumes) {
-            copy.volumes.extend(check(&summary, &self.part(&volume))?.then_some(volume));
+            copy.volumes.extend(summary.is_present(&self.part(&volume))?.then_some(volume));
         }
         Ok(Some(copy).filter(|copy| !copy.volumes.is_empty()))
     }
@@ -209,7 +221,7 @@ impl CopyLocation {
                 }
                 note => note?,
             };
-            let present = this.parts_where(Summary::is_present)?;
+            let present = this.present_parts()?;
             let remaining = present.as_ref().map(serde_json::to_string).transpose()?;
             if remaining != note {
                 muster_sync::set_note(&this.journal, remaining)?;

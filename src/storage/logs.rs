@@ -8,9 +8,9 @@ use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::PathBuf;
 
 use crate::copies::CopyLocation;
-use muster_model::{HostId, StandbyCopy};
+use muster_model::{CopyLog, HostId, StandbyCopy};
 use muster_postgres::stream;
-use muster_sync::if_exists;
+use muster_sync::{change_copy, if_exists};
 
 /// Folder with the folders of the sessions.
 const LOGS: &str = "muster-wal";
@@ -68,6 +68,11 @@ impl CopyLocation {
         Ok(())
     }
 
+    /// Returns why a streamed log may lack commits. Changes nothing.
+    pub fn check_log(&self, from: &HostId, log: &CopyLog) -> io::Result<Option<String>> {
+        muster_postgres::check(&self.part(&log.volume), &log.path, &self.log(from, log.session))
+    }
+
     /// Adds the streamed logs of a copy to the logs in its `parts`. Returns for each database why commits may be
     /// missing.
     pub fn install_logs(
@@ -78,7 +83,8 @@ impl CopyLocation {
         let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
         logs.map(|(name, log)| {
             let (part, stream) = (self.part(&log.volume), self.log(&copy.from, log.session));
-            Ok((name.clone(), muster_postgres::install(&part, &log.path, &stream)?))
+            let install = || muster_postgres::install(&part, &log.path, &stream);
+            Ok((name.clone(), change_copy((&self.root, &self.journal), &part, install)?))
         })
         .collect()
     }

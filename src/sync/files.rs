@@ -121,17 +121,17 @@ pub(crate) fn count_files(root: &File, path: &Path, limit: u64) -> io::Result<u6
     if count < limit { walked.map(|()| count) } else { Ok(limit) }
 }
 
-/// Counts the files in a folder, up to `limit`. A single file counts as one, and a missing path as none.
+/// Returns true if a path is a file, or a folder with a file anywhere below it.
 ///
 /// # Errors
 ///
 /// If a folder cannot be read.
-pub fn n_files(path: &Path, limit: u64) -> io::Result<u64> {
-    let count = || match if_exists(open_source(path))? {
-        Some(root) if root.metadata()?.is_dir() => count_files(&root, Path::new(""), limit),
-        found => Ok(found.map_or(0, |_| limit.min(1))),
+pub fn has_files(path: &Path) -> io::Result<bool> {
+    let find = || match if_exists(open_source(path))? {
+        Some(root) if root.metadata()?.is_dir() => Ok(count_files(&root, Path::new(""), 1)? > 0),
+        found => Ok(found.is_some()),
     };
-    count().map_err(error_context("read", path))
+    find().map_err(error_context("read", path))
 }
 
 /// Returns true if a file is on a FUSE file system, such as mergerfs or a user share of Unraid.

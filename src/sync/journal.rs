@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use self::losses::Replacement;
-pub(crate) use self::state::set_counts;
+pub(crate) use self::state::set_checksums;
 use self::state::{STEPS_FILE, State, TEMP_SUFFIX, has_entries, rename};
-pub use self::state::{Summary, set_note, summary};
+pub use self::state::{Summary, change_copy, set_note, summary};
 use crate::draft::{Draft, Drafts, StoredBlock};
 use crate::files::{error_context, open_root};
 use crate::index::Index;
@@ -373,7 +373,7 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
                 copies.retain(|copy| has_entries(&root.join(&copy.0)).unwrap_or(true));
                 let filled = copies.into_iter().collect();
                 let unsure = serde_json::from_slice(&bytes)?;
-                return Ok(State { note, unsure, filled, marks, counts: Vec::new() });
+                return Ok(State { note, unsure, filled, marks, checksums: Vec::new() });
             }
         }
     }

@@ -18,6 +18,7 @@
 
 mod attributes;
 mod blocks;
+mod checksum;
 mod copy;
 mod deprecated;
 mod differences;
@@ -45,15 +46,16 @@ mod wire;
 
 pub use self::open_beneath::{open_beneath, path_of};
 pub use crate::deprecated::*;
+pub use checksum::Checksum;
 pub use copy::copy;
-pub use files::{empty_folder, flush, if_exists, is_docker_data, n_files};
+pub use files::{empty_folder, flush, has_files, if_exists, is_docker_data};
 pub use index::index_path;
-pub use journal::{Journal, Summary, apply, set_note, summary};
+pub use journal::{Journal, Summary, apply, change_copy, set_note, summary};
 pub use list::SINGLE_FILE;
 pub use mark::{Likeness, Mark};
 pub use pass::Pass;
 pub use receive::{Progress, receive};
 pub use reflink::can_clone;
 pub use send::{refuse, send};
-pub use session::{Position, Session, record_counts, serve};
+pub use session::{Position, Session, record_checksums, serve};
 pub use watch::Watcher;

@@ -10,5 +10,5 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use self::client::{Position, Session, record_counts};
+pub use self::client::{Position, Session, record_checksums};
 pub use self::server::serve;

@@ -2,6 +2,7 @@
 //! that a takeover which is reported as complete has all confirmed commits.
 
 pub(crate) mod gaps;
+pub(crate) mod lost_log;
 
 use std::time::Duration;
 

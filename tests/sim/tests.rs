@@ -202,6 +202,11 @@ fn sync_loses_no_commit_when_the_disk_fails_during_or_between_sessions() {
 }
 
 #[test]
+fn sync_waits_for_a_user_when_the_standby_loses_its_log() {
+    run_seeds("sync_lost_log", sync::lost_log::failover_waits, &[2, 3, 5]);
+}
+
+#[test]
 fn sync_does_not_hold_back_the_failover_of_a_stopped_database() {
     run_seeds("sync_stopped", sync::stopped_database_fails_over, &[2, 3]);
 }

@@ -78,6 +78,7 @@ impl Executor {
             Operation::Pull { containers } => self.pull(containers, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
+                takeover::complete_for(&self.local_host(progress), &container).await?;
                 let needs =
                     check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
                 let _starting = self.mover.starts.begin(&Vec::from_iter(needs.into_keys())).await;
@@ -133,6 +134,10 @@ impl Executor {
                 set_aside(&self.storage, &name, reason, progress.core.now().wall).await.map(drop)
             }
         }
+    }
+
+    fn local_host<'a>(&'a self, progress: &'a Progress) -> LocalHost<'a> {
+        LocalHost { mover: &self.mover, core: &progress.core, observer: &self.observer }
     }
 
     async fn start(&self, container: &str, core: &CoreHandle) -> Result<(), Failure> {
@@ -286,9 +291,7 @@ impl Executor {
             self.engine.ensure_network(&network).await?;
         }
         for promotion in &run.continues {
-            let host =
-                LocalHost { mover: &self.mover, core: &progress.core, observer: &self.observer };
-            takeover::complete(&host, &run.replica.app, promotion).await?;
+            takeover::complete(&self.local_host(progress), &run.replica.app, promotion).await?;
         }
         let mut needs = missing::needs_of(&progress.core, &run.replica, run.generation).await?;
         missing::check_start(&progress.core, &self.storage, &needs).await?;

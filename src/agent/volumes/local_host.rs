@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_sync::Pass;
+use muster_sync::{Checksum, Pass};
 
 use super::{CopyGuard, Mover};
 use crate::containers::observer::ObserverHandle;
@@ -13,7 +13,7 @@ use crate::event_loop::core_handle::CoreHandle;
 use muster_data_steps::{Content, Host, Place, StoredCopy};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::core::{Core, Event};
-use muster_model::{Failure, HostId, WallSeconds};
+use muster_model::{CopyLog, DataChecksum, Failure, HostId, StandbyCopy, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::copies::{CopyLocation, blocking, volume_of};
 use muster_storage::folders::Folders;
@@ -36,12 +36,13 @@ impl LocalHost<'_> {
     async fn folder(&self, place: Place<'_>) -> Result<PathBuf, Failure> {
         match place {
             Place::Volume(name) => Ok(find(self.storage(), name).await?.folder),
-            Place::Part { copy, volume } => {
-                let location = CopyLocation::find(self.storage(), copy).await?;
-                let lost = || format!("this host has lost its copy `{}`", volume_of(copy));
-                Ok(location.ok_or_else(lost)?.part(volume))
-            }
+            Place::Part { copy, volume } => Ok(self.location(copy).await?.part(volume)),
         }
+    }
+
+    async fn location(&self, copy: &str) -> Result<CopyLocation, Failure> {
+        let location = CopyLocation::find(self.storage(), copy).await?;
+        Ok(location.ok_or_else(|| format!("this host has lost its copy `{}`", volume_of(copy)))?)
     }
 }
 
@@ -92,9 +93,15 @@ impl<'a> Host for LocalHost<'a> {
         Ok(if exists { Content::Empty } else { Content::Gone })
     }
 
-    async fn count_files(&self, volume: &str, limit: u64) -> Result<u64, Failure> {
+    async fn has_files(&self, volume: &str) -> Result<bool, Failure> {
         let folder = self.folder(Place::Volume(volume)).await?;
-        Ok(blocking(move || muster_sync::n_files(&folder, limit)).await?)
+        Ok(blocking(move || muster_sync::has_files(&folder)).await?)
+    }
+
+    async fn checksum(&self, volume: &str) -> Result<DataChecksum, Failure> {
+        let folder = self.folder(Place::Volume(volume)).await?;
+        let Checksum { n_files, hash } = blocking(move || Checksum::read(&folder)).await?;
+        Ok(DataChecksum { n_files, hash })
     }
 
     async fn users(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
@@ -178,20 +185,30 @@ impl<'a> Host for LocalHost<'a> {
             return Ok(None);
         };
         let Some(state) = location.complete().await? else { return Ok(None) };
-        let present = location.intact().await?.map(|copy| copy.volumes).unwrap_or_default();
-        Ok(Some(StoredCopy { state, present }))
+        let mut present = location.present().await?.map(|copy| copy.volumes).unwrap_or_default();
+        let damage = location.damage(present.clone()).await?;
+        present.retain(|volume| !damage.contains_key(volume));
+        Ok(Some(StoredCopy { state, present, damage }))
+    }
+
+    async fn check_log(
+        &self,
+        name: &str,
+        copy: &StandbyCopy,
+        log: &CopyLog,
+    ) -> Result<Option<String>, Failure> {
+        let (location, from, log) = (self.location(name).await?, copy.from.clone(), log.clone());
+        Ok(blocking(move || location.check_log(&from, &log)).await?)
     }
 
     async fn install_logs(
         &self,
         name: &str,
-        copy: &StoredCopy,
+        copy: &StandbyCopy,
+        parts: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Option<String>>, Failure> {
-        let Some(location) = CopyLocation::find(self.storage(), name).await? else {
-            return Ok(BTreeMap::new());
-        };
-        let (state, present) = (copy.state.clone(), copy.present.clone());
-        Ok(blocking(move || location.install_logs(&state, &present)).await?)
+        let (location, copy, parts) = (self.location(name).await?, copy.clone(), parts.clone());
+        Ok(blocking(move || location.install_logs(&copy, &parts)).await?)
     }
 
     async fn remove_copy(&self, name: &str) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::{BUSY_PERIOD, CoreHandle, IDLE_INTERVAL};
 use muster_api::{ApiError, ForgetData, MissingData};
-use muster_data_steps::takeover;
+use muster_data_steps::damage;
 use muster_docker::dynamic::Engine;
 use muster_engine_requests::anonymous_names;
 use muster_logic::core::Core;
@@ -253,9 +253,9 @@ impl Cluster {
                 && request.names.iter().any(|requested| is_within(name, requested))
         };
         let step_failed = |failure: Failure| ApiError::cluster(failure.reason);
-        let mut stuck = takeover::stuck(&self.local_host()).await.map_err(step_failed)?;
-        stuck.retain(|name, _| is_requested(name));
-        names.retain(|name| is_requested(name) && !stuck.contains_key(name));
+        let mut blocked = damage::blocked(&self.local_host()).await.map_err(step_failed)?;
+        blocked.retain(|name, _| is_requested(name));
+        names.retain(|name| is_requested(name) && !blocked.contains_key(name));
         let failed = |error: muster_storage::StorageError| ApiError::cluster(error.sentence());
         let mut found = Vec::new();
         for name in names {
@@ -263,9 +263,8 @@ impl Cluster {
             let reason = absence.map(|absence| absence.to_string());
             found.extend(reason.map(|reason| MissingData { host: host.clone(), name, reason }));
         }
-        found.extend(stuck.keys().map(|name| {
-            let reason =
-                "has lost the standby copy that was to take over, or some of its files".to_owned();
+        found.extend(blocked.iter().map(|(name, takeover)| {
+            let reason = format!("cannot fail over: {}", takeover.damage);
             MissingData { host: host.clone(), name: name.clone(), reason }
         }));
         if !request.dry_run {
@@ -273,8 +272,8 @@ impl Cluster {
                 storage.forget(name).await.map_err(failed)?;
             }
             // This comes last, because `forget` would erase the identity that a resumed takeover records.
-            for (name, number) in &stuck {
-                takeover::give_up(&self.local_host(), name, *number).await.map_err(step_failed)?;
+            for (name, takeover) in &blocked {
+                damage::give_up(&self.local_host(), name, takeover).await.map_err(step_failed)?;
             }
             self.observer.observe().await;
         }

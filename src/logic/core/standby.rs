@@ -10,8 +10,8 @@ use crate::volumes::moves::{RequestId, Step, records};
 use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
-    AppName, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey, SnapshotReport,
-    StandbyCopy, WallSeconds,
+    AppName, DataChecksum, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey,
+    SnapshotReport, StandbyCopy, WallSeconds,
 };
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another coordinator.
@@ -36,8 +36,8 @@ pub enum StandbyEvent {
     Arrived(String),
     /// The host has finished a [task](Core::move_tasks) of a move, or failed for this reason.
     MoveStep((RequestId, Step), Result<(), String>),
-    /// The host is about to seal the data of a move, and has counted the files of these items.
-    Counted(RequestId, BTreeMap<String, u64>),
+    /// The host is about to seal the data of a move, and has read the checksums of these items.
+    Checksums(RequestId, BTreeMap<String, DataChecksum>),
     /// Somebody has emptied a part of the fallback with this name.
     FallbackEmptied(String),
     /// A user has accepted an incomplete copy of a volume, for the takeover with this number and time.
@@ -96,9 +96,9 @@ impl Core {
             StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),
             StandbyEvent::Snapshot(app, done) => _ = report.snapshots.insert(app, done),
             StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
-            StandbyEvent::Counted(id, n_files) => {
+            StandbyEvent::Checksums(id, checksums) => {
                 if let Some(set) = report.moves.sets.iter_mut().find(|set| set.id == id) {
-                    set.n_files = n_files;
+                    set.checksums = checksums;
                 }
             }
             StandbyEvent::FallbackEmptied(name) => _ = report.fallbacks.remove(&name),

@@ -1,6 +1,7 @@
 //! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
 //! can take over. The planner decides when, and [`work`] says what this host has to do.
 
+pub mod damage;
 pub mod fallback;
 mod freshness;
 pub mod health;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_data::{DataId, Ledger, Operation, RequestId, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, HostId, RevisionId, ServiceName, VolumeSpec, WallSeconds};
+use crate::{AppName, DataChecksum, HostId, RevisionId, ServiceName, VolumeSpec, WallSeconds};
 
 /// A host's part in moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,9 +38,9 @@ pub struct SetMove {
     /// When the target got the last changes, by its clock. Only the target's entry has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<WallSeconds>,
-    /// The number of files that each item with standby copies had when the source sealed it.
+    /// The checksum that each item with standby copies had when the source sealed it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub n_files: BTreeMap<String, u64>,
+    pub checksums: BTreeMap<String, DataChecksum>,
     /// Why this host has abandoned the move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

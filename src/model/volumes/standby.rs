@@ -25,8 +25,8 @@ pub struct HostStandbys {
     /// entry, a volume of that name has older data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cleared: BTreeMap<String, u64>,
-    /// Volumes that a user has allowed to start from an incomplete copy, with the number and time of the [`Takeover`].
-    /// The time is needed because numbering restarts when a volume is recreated.
+    /// Volumes and databases that a user has allowed to start from a damaged copy or log, with the number and time of
+    /// the [`Takeover`]. The time is needed because numbering restarts when a volume is recreated.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waived: BTreeMap<String, (u64, WallSeconds)>,
     /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host
@@ -158,16 +158,43 @@ pub struct StandbyCopy {
     /// The logs that the copy's host receives as well, by [database](crate::database_name).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub logs: BTreeMap<String, CopyLog>,
-    /// The number of files that each volume of a [fallback](HostStandbys::fallbacks) had when it moved.
+    /// The checksum that each volume of a [fallback](HostStandbys::fallbacks) had when it moved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub n_files: BTreeMap<String, u64>,
+    pub checksums: BTreeMap<String, DataChecksum>,
+    /// The local copies of a fallback's folders are from this time or later, by the clock of the fallback's host. Older
+    /// ones are from earlier moves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aside_since: Option<WallSeconds>,
+}
+
+/// Covers the names, sizes and modification times of the files in a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct DataChecksum {
+    /// Number of files.
+    pub n_files: u64,
+    /// Hash of all files and folders.
+    pub hash: u64,
 }
 
 impl StandbyCopy {
     /// Returns an empty copy of the volumes on a host, after `number` takeovers.
     pub fn new(volumes: BTreeSet<String>, from: HostId, at: WallSeconds, number: u64) -> Self {
-        let (size, sent, paused_ms, sequence, ids, logs, n_files) = Default::default();
-        Self { volumes, from, at, number, size, sent, paused_ms, sequence, ids, logs, n_files }
+        let (size, sent, paused_ms, sequence, ids, logs, checksums, aside_since) =
+            Default::default();
+        Self {
+            volumes,
+            from,
+            at,
+            number,
+            size,
+            sent,
+            paused_ms,
+            sequence,
+            ids,
+            logs,
+            checksums,
+            aside_since,
+        }
     }
 }
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::{error_context, if_exists, n_files, open_root};
+use crate::checksum::Checksum;
+use crate::files::{error_context, if_exists, open_root};
 use crate::mark::{Likeness, Mark};
 use crate::open_beneath::path_of;
 use crate::wire::RelativePath;
@@ -32,9 +33,9 @@ pub(super) struct State {
     /// The mark of each copy. Older versions do not record them.
     #[serde(default)]
     pub(super) marks: Vec<(RelativePath, Mark)>,
-    /// The number of files in each copy. Added after an update, so a crash or an older version leaves none.
+    /// The checksum of each copy. Added after an update, so a crash or an older version leaves none.
     #[serde(default)]
-    pub(super) counts: Vec<(RelativePath, u64)>,
+    pub(super) checksums: Vec<(RelativePath, Checksum)>,
 }
 
 /// The state of copies after their last update.
@@ -44,18 +45,19 @@ pub struct Summary {
     pub note: String,
     filled: HashSet<PathBuf>,
     marks: HashMap<PathBuf, Mark>,
-    counts: HashMap<PathBuf, u64>,
+    checksums: HashMap<PathBuf, Checksum>,
 }
 
 impl Summary {
-    /// Like [`Self::is_present`], but also returns false if files have been deleted from the copy. Lists all its folders.
+    /// Returns the expected and the actual checksum of a copy if they differ. Looks at every file.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub fn is_complete(&self, copy: &Path) -> io::Result<bool> {
-        let expected = self.counts.get(copy).copied().unwrap_or_default();
-        Ok(self.is_present(copy)? && n_files(copy, expected)? == expected)
+    pub fn mismatch(&self, copy: &Path) -> io::Result<Option<(Checksum, Checksum)>> {
+        let Some(expected) = self.checksums.get(copy).copied() else { return Ok(None) };
+        let found = Checksum::read(copy)?;
+        Ok((found != expected).then_some((expected, found)))
     }
 
     /// Returns false if the folder of a copy has been deleted, emptied, replaced or rolled back since.
@@ -84,19 +86,40 @@ pub(super) fn has_entries(copy: &Path) -> io::Result<bool> {
 ///
 /// If it cannot be read.
 pub fn summary(root: &Path, at: &Path) -> io::Result<Option<Summary>> {
-    let Some(State { note, filled, marks, counts, .. }) = State::load(at)? else { return Ok(None) };
+    let Some(State { note, filled, marks, checksums, .. }) = State::load(at)? else {
+        return Ok(None);
+    };
     let filled = filled.iter().map(|copy| root.join(&copy.0)).collect();
     let marks = marks.into_iter().map(|(copy, mark)| (root.join(copy.0), mark)).collect();
-    let counts = counts.into_iter().map(|(copy, count)| (root.join(copy.0), count)).collect();
-    Ok(Some(Summary { note, filled, marks, counts }))
+    let checksums = checksums.into_iter().map(|(copy, sum)| (root.join(copy.0), sum)).collect();
+    Ok(Some(Summary { note, filled, marks, checksums }))
 }
 
-/// Stores the number of files in each copy, unless the copies are incomplete.
-pub(crate) fn set_counts(at: &Path, counts: Vec<(RelativePath, u64)>) -> io::Result<()> {
-    let Some(state) = State::load(at)?.filter(|state| state.counts != counts) else {
+/// Stores the checksum of each copy, unless the copies are incomplete.
+pub(crate) fn set_checksums(at: &Path, checksums: Vec<(RelativePath, Checksum)>) -> io::Result<()> {
+    let Some(state) = State::load(at)?.filter(|state| state.checksums != checksums) else {
         return Ok(());
     };
-    State { counts, ..state }.save(at).map_err(error_context("write", at))
+    State { checksums, ..state }.save(at).map_err(error_context("write", at))
+}
+
+/// Changes a copy outside of an update, in a way that does not count as damage even after a crash.
+///
+/// # Errors
+///
+/// If `change` fails, or the folder `at` cannot be written.
+pub fn change_copy<T>(
+    (root, at): (&Path, &Path),
+    copy: &Path,
+    change: impl FnOnce() -> io::Result<T>,
+) -> io::Result<T> {
+    let key = RelativePath(copy.strip_prefix(root).unwrap_or(copy).to_owned());
+    let mut checksums = State::load(at)?.unwrap_or_default().checksums;
+    checksums.retain(|(other, _)| *other != key);
+    set_checksums(at, checksums.clone())?;
+    let result = change()?;
+    checksums.push((key, Checksum::read(copy)?));
+    set_checksums(at, checksums).map(|()| result)
 }
 
 /// Replaces the note about the copies. `None` declares them incomplete, and discards a journal that is not applied.

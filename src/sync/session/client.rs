@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::messages::{Checked, Command, Reply, Status, encode_paths, is_closed, write};
-use crate::files::{allocated_size, count_files, n_files, open_root};
-use crate::journal::{Journal, set_counts};
+use crate::checksum::Checksum;
+use crate::files::{allocated_size, open_root};
+use crate::journal::{Journal, set_checksums};
 use crate::pass::Pass;
 use crate::receive::Progress;
 use crate::record::{Findings, Listing};
@@ -30,9 +31,9 @@ pub struct Position {
     pub size: u64,
     /// Whether `size` is from a scan, and so includes changes that the copy does not have yet.
     is_size_ahead: bool,
-    /// Number of files that the copy should have. `None` from a comparison of all files until [`record_counts`].
-    pub(super) n_files: Option<u64>,
-    pub(super) next_count: Option<Instant>,
+    /// The checksum that the copy should have. `None` from a comparison of all files until [`record_checksums`].
+    pub(super) checksum: Option<Checksum>,
+    pub(super) next_check: Option<Instant>,
     /// Why each update has to compare all files.
     pub unwatched: Option<String>,
 }
@@ -48,56 +49,56 @@ impl Position {
         self.size + if self.is_size_ahead { 0 } else { journal.size_of(&self.copy) }
     }
 
-    /// Returns true if all files have to be compared, because the last scan is too old or the copy has lost files.
+    /// Returns true if all files have to be compared, because the last scan is too old or the copy is damaged.
     fn is_scan_due(&mut self) -> io::Result<bool> {
         let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
         if is_due(self.next_scan) {
             return Ok(true);
         }
-        match self.n_files.filter(|_| is_due(self.next_count)) {
-            Some(expected) => Ok(self.count()? < expected),
+        match self.checksum.filter(|_| is_due(self.next_check)) {
+            Some(expected) => Ok(self.read_checksum()? != expected),
             None => Ok(false),
         }
     }
 
-    /// Counts the files of the copy. This is much cheaper than a scan, so it is repeated sooner.
-    fn count(&mut self) -> io::Result<u64> {
+    /// Returns the actual checksum of the copy. This is cheaper than a scan, so it is repeated sooner.
+    fn read_checksum(&mut self) -> io::Result<Checksum> {
         let start = Instant::now();
-        let count = n_files(&self.copy, u64::MAX)?;
-        self.next_count = Some(Instant::now() + start.elapsed() * SCAN_INTERVAL_FACTOR);
-        Ok(count)
+        let checksum = Checksum::read(&self.copy)?;
+        self.next_check = Some(Instant::now() + start.elapsed() * SCAN_INTERVAL_FACTOR);
+        Ok(checksum)
     }
 
-    /// Returns the size and number of the files at some paths, as far as they are needed to keep the totals current.
-    fn measure(&self, paths: &[PathBuf]) -> io::Result<(u64, u64)> {
-        let (root, mut size, mut count) = (open_root(&self.copy)?, 0, 0);
+    /// Returns the size and checksum of the files at some paths, as far as they are needed to keep the totals current.
+    fn measure(&self, paths: &[PathBuf]) -> io::Result<(u64, Checksum)> {
+        let (root, mut size, mut checksum) = (open_root(&self.copy)?, 0, Checksum::default());
         for path in paths {
             if !self.is_size_ahead {
                 size += allocated_size(&root, path)?;
             }
-            if self.n_files.is_some() {
-                count += count_files(&root, path, u64::MAX)?;
+            if self.checksum.is_some() {
+                checksum = checksum + Checksum::of_subtree(&root, path)?;
             }
         }
-        Ok((size, count))
+        Ok((size, checksum))
     }
 }
 
-/// Stores how many files the copies have, for [`Summary::is_complete`](crate::Summary::is_complete). Call it after each
-/// update. `root` and `at` are the folders of the [`Journal`].
+/// Stores the checksums of the copies, for [`Summary::mismatch`](crate::Summary::mismatch). Call it after each update.
+/// `root` and `at` are the folders of the [`Journal`].
 ///
 /// # Errors
 ///
 /// If a copy cannot be read, or `at` cannot be written.
-pub fn record_counts(root: &Path, at: &Path, positions: &mut [Position]) -> io::Result<()> {
-    let mut counts = Vec::new();
+pub fn record_checksums(root: &Path, at: &Path, positions: &mut [Position]) -> io::Result<()> {
+    let mut checksums = Vec::new();
     for position in positions {
-        let count = position.n_files.map_or_else(|| position.count(), Ok)?;
-        position.n_files = Some(count);
+        let checksum = position.checksum.map_or_else(|| position.read_checksum(), Ok)?;
+        position.checksum = Some(checksum);
         let path = position.copy.strip_prefix(root).unwrap_or(&position.copy);
-        counts.push((RelativePath(path.to_owned()), count));
+        checksums.push((RelativePath(path.to_owned()), checksum));
     }
-    set_counts(at, counts)
+    set_checksums(at, checksums)
 }
 
 /// One attempt to update copies from [`serve`](crate::serve). All methods block. After an error, continue with a new
@@ -222,7 +223,7 @@ impl<R: Read, W: Write> Session<R, W> {
     /// Ends the session after its last pass. Calls `apply` to apply the journal, and returns the new positions.
     pub fn finish(self, apply: impl FnOnce() -> io::Result<()>) -> io::Result<Vec<Position>> {
         let Self { mut positions, checked, touched, .. } = self;
-        let measure = || -> io::Result<Vec<(u64, u64)>> {
+        let measure = || -> io::Result<Vec<(u64, Checksum)>> {
             positions
                 .iter()
                 .zip(&touched)
@@ -232,12 +233,12 @@ impl<R: Read, W: Write> Session<R, W> {
         let before = measure()?;
         apply()?;
         let changes = before.into_iter().zip(measure()?);
-        for ((position, status), ((old_size, n_old), (new_size, n_new))) in
+        for ((position, status), ((old_size, old), (new_size, new))) in
             positions.iter_mut().zip(checked.folders).zip(changes)
         {
             (position.size, position.is_size_ahead) =
                 ((position.size + new_size).saturating_sub(old_size), false);
-            position.n_files = position.n_files.map(|total| (total + n_new).saturating_sub(n_old));
+            position.checksum = position.checksum.map(|total| total + new - old);
             position.cursor = match status {
                 Status::Unchanged(cursor) | Status::Changed(cursor) | Status::Unknown(cursor) => {
                     Some(cursor)
@@ -264,7 +265,7 @@ impl<R: Read, W: Write> Session<R, W> {
         )?;
         self.received += progress.received.load(Ordering::Relaxed);
         if listing != Listing::Changes {
-            (position.size, position.n_files) = (progress.total.load(Ordering::Relaxed), None);
+            (position.size, position.checksum) = (progress.total.load(Ordering::Relaxed), None);
         }
         Ok(findings)
     }

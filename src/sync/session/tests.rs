@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::tests::{WRITE_MAPPED, change, changes, content};
-use crate::{Journal, Pass, Progress, SINGLE_FILE, Watcher, apply, n_files, summary};
+use crate::{Checksum, Journal, Pass, Progress, SINGLE_FILE, Watcher, apply, change_copy, summary};
 
 /// An original, and a copy outside the journal's root.
 struct Fixture {
@@ -73,7 +73,7 @@ impl Fixture {
             let scanned = session.needs_scan();
             if session.early_pass(&mut journal)? {
                 self.positions = session.positions;
-                record_counts(&root, &at, &mut self.positions)?;
+                record_checksums(&root, &at, &mut self.positions)?;
                 return Ok(Round { scanned, ..Round::default() });
             }
             before();
@@ -85,7 +85,7 @@ impl Fixture {
             journal.commit("")?;
             let listed = fs::metadata(at.join("steps"))?.len();
             self.positions = session.finish(|| apply(&root, &at).map(drop))?;
-            record_counts(&root, &at, &mut self.positions)?;
+            record_checksums(&root, &at, &mut self.positions)?;
             Ok(Round { scanned, paused: true, captured, emptied, listed })
         })
     }
@@ -98,17 +98,17 @@ impl Fixture {
         } else {
             assert_eq!(content(&self.to), content(&self.from));
         }
-        assert!(self.is_count_exact());
+        assert!(self.is_checksum_exact());
         round
     }
 
     fn is_complete(&self) -> bool {
         let summary = summary(Path::new("/"), &self.root.path().join("journal")).unwrap();
-        summary.is_some_and(|summary| summary.is_complete(&self.to).unwrap())
+        summary.is_some_and(|summary| summary.mismatch(&self.to).unwrap().is_none())
     }
 
-    fn is_count_exact(&self) -> bool {
-        self.positions[0].n_files == Some(n_files(&self.to, u64::MAX).unwrap())
+    fn is_checksum_exact(&self) -> bool {
+        self.positions[0].checksum == Some(Checksum::read(&self.to).unwrap())
     }
 
     /// Updates until no file counts as recently changed, and the index has all of them.
@@ -284,21 +284,44 @@ fn deleted_content_of_a_copy_is_noticed() {
 }
 
 #[test]
-fn copy_that_lost_a_file_is_incomplete_until_it_is_repaired() {
+fn damaged_copy_is_incomplete_until_it_is_repaired() {
     let mut bench = Fixture::large();
     bench.settle();
+    let changes: [fn(&Path) -> io::Result<()>; 3] = [
+        |copy| fs::remove_file(copy.join("many/7")),
+        |copy| fs::rename(copy.join("many/7"), copy.join("stray")),
+        |copy| fs::write(copy.join("many/7"), "edited"),
+    ];
+    for (n, damage) in changes.into_iter().enumerate() {
+        assert!(bench.is_complete());
+        damage(&bench.to).unwrap();
+        assert!(!bench.is_complete(), "{n}");
+
+        bench.positions[0].next_check = Some(Instant::now() + Duration::from_secs(3600));
+        fs::write(bench.at(&format!("new{n}")), "").unwrap();
+        assert!(!bench.run(|| (), || ()).unwrap().scanned);
+        assert!(!bench.is_complete(), "an update of other files has hidden damage {n}");
+
+        bench.positions[0].next_check = None;
+        bench.update_briefly(true);
+    }
     assert!(bench.is_complete());
-    fs::remove_file(bench.to.join("many/7")).unwrap();
+}
+
+#[test]
+fn announced_change_of_a_copy_is_no_damage() {
+    let mut bench = Fixture::new();
+    fs::write(bench.at("one"), "1").unwrap();
+    bench.update();
+    let [root, at] = ["copies", "journal"].map(|name| bench.root.path().join(name));
+    let add = || {
+        fs::write(bench.to.join("two"), "2")?;
+        Ok(bench.is_complete())
+    };
+    assert!(change_copy((&root, &at), &bench.to, add).unwrap(), "a crash would leave it damaged");
+    assert!(bench.is_complete());
+    fs::remove_file(bench.to.join("two")).unwrap();
     assert!(!bench.is_complete());
-
-    bench.positions[0].next_count = Some(Instant::now() + Duration::from_secs(3600));
-    fs::write(bench.at("new"), "").unwrap();
-    assert!(!bench.run(|| (), || ()).unwrap().scanned);
-    assert!(!bench.is_complete(), "a new file must not make up for the lost one");
-
-    bench.positions[0].next_count = None;
-    bench.update_briefly(true);
-    assert!(bench.is_complete());
 }
 
 proptest! {
@@ -319,7 +342,7 @@ proptest! {
             early.iter().for_each(|one| change(&from, one));
             bench.run(|| last.iter().for_each(|one| change(&from, one)), || ()).unwrap();
             prop_assert_eq!(content(&bench.to), content(&from));
-            prop_assert!(bench.is_count_exact());
+            prop_assert!(bench.is_checksum_exact());
         }
     }
 }

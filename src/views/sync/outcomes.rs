@@ -6,11 +6,11 @@ use crate::format_age;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::has_given_up;
 use muster_logic::volumes::shares::{fails_over, time_until_fenced};
+use muster_logic::volumes::standby::damage::is_waived;
 use muster_logic::volumes::standby::sync::{
     Recovery, SyncState, in_sync, is_replayed, recoveries, states,
 };
 use muster_logic::volumes::standby::sync_gaps::was_stopped;
-use muster_logic::volumes::standby::work::is_waived;
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, WallSeconds, database_name};
 

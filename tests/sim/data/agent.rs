@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Runs a step without letting time pass.
-    pub(super) fn run_step<F: Future>(
+    pub(crate) fn run_step<F: Future>(
         &mut self,
         host: usize,
         step: impl FnOnce(Agent) -> F,

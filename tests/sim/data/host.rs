@@ -9,7 +9,10 @@ use muster_docker::{CreateVolume, EngineError, Labelled};
 use muster_logic::core::{Core, Event};
 use muster_logic::volumes::aside::{APP, Reason, SetAsideVolume, split};
 use muster_logic::volumes::moves::{destination, is_sealed};
-use muster_model::{ContainerState, Failure, HostId, VolumeSpec, WallSeconds, is_path_name};
+use muster_model::{
+    ContainerState, CopyLog, DataChecksum, Failure, HostId, StandbyCopy, VolumeSpec, WallSeconds,
+    is_path_name,
+};
 
 use super::agent::Agent;
 use super::contents::{Writes, data_of, standby};
@@ -161,10 +164,18 @@ impl Host for Agent {
             .await
     }
 
-    async fn count_files(&self, volume: &str, limit: u64) -> Result<u64, Failure> {
+    async fn has_files(&self, volume: &str) -> Result<bool, Failure> {
+        Ok(self.checksum(volume).await?.n_files > 0)
+    }
+
+    async fn checksum(&self, volume: &str) -> Result<DataChecksum, Failure> {
         let folder = Folder::from(Place::Volume(volume));
-        let count = move |files: &Writes| limit.min(files.len() as u64);
-        self.call(move |world, host| Ok(world.files(host, &folder)?.map_or(0, count))).await
+        let sum = |files: &Writes| DataChecksum {
+            n_files: files.len() as u64,
+            hash: files.iter().copied().map(u64::from).sum(),
+        };
+        self.call(move |world, host| Ok(world.files(host, &folder)?.map(sum).unwrap_or_default()))
+            .await
     }
 
     async fn users(&self, name: &str) -> Result<BTreeSet<String>, Failure> {
@@ -333,21 +344,33 @@ impl Host for Agent {
                 return Ok(None);
             };
             let present = parts.keys().filter(|name| !world.contents.lacks_disk(host, name));
-            Ok(Some(StoredCopy { state: state.clone(), present: present.cloned().collect() }))
+            let (state, present) = (state.clone(), present.cloned().collect());
+            Ok(Some(StoredCopy { state, present, damage: BTreeMap::new() }))
         })
         .await
+    }
+
+    async fn check_log(
+        &self,
+        _: &str,
+        copy: &StandbyCopy,
+        log: &CopyLog,
+    ) -> Result<Option<String>, Failure> {
+        let (from, session) = (copy.from.clone(), log.session);
+        Ok(self.call(move |world, host| world.postgres.check_log(host, from, session)).await)
     }
 
     async fn install_logs(
         &self,
         name: &str,
-        copy: &StoredCopy,
+        copy: &StandbyCopy,
+        parts: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Option<String>>, Failure> {
-        if copy.state.logs.is_empty() {
+        if copy.logs.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let (name, copy) = (name.to_owned(), copy.clone());
-        Ok(self.call(move |world, host| world.install_logs(host, (&name, &copy))).await)
+        let (name, copy, parts) = (name.to_owned(), copy.clone(), parts.clone());
+        Ok(self.call(move |world, host| world.install_logs(host, (&name, &copy), &parts)).await)
     }
 
     async fn remove_copy(&self, name: &str) -> Result<(), Failure> {

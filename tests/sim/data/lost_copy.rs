@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use muster_data_steps::takeover;
+use muster_data_steps::damage::{self, Blocked};
+use muster_logic::volumes::standby::damage::Damage;
 
 use super::contents::standby;
 use super::{Action, Hosts, Model, Setup, Shared, VOLUME};
@@ -16,14 +17,14 @@ pub(crate) fn waits_until_it_is_given_up() {
     let source = model.owner().expect("the app runs");
     let has_copy = |host: &usize| !model.world.contents.copied(*host, VOLUME).is_empty();
     let keeper = model.members().find(has_copy).expect("it has a standby copy");
-    let stuck = |model: &mut Model| {
-        model.world.run_step(keeper, async |agent| takeover::stuck(&agent).await).unwrap()
+    let blocked = |model: &mut Model| {
+        model.world.run_step(keeper, async |agent| damage::blocked(&agent).await).unwrap()
     };
     model.world.contents.bad_disks.insert(keeper);
     model.world.power_off(source);
     model.advance(RECOVERY_TIME);
     assert_eq!(model.ledger(VOLUME).n_takeovers, 1);
-    assert!(stuck(&mut model).is_empty(), "a copy that is still there can be given up");
+    assert!(blocked(&mut model).is_empty(), "a copy that is still there can be given up");
 
     // The empty volume is from the failed attempts.
     for name in [standby(VOLUME), VOLUME.to_owned()] {
@@ -32,11 +33,13 @@ pub(crate) fn waits_until_it_is_given_up() {
     model.world.contents.bad_disks.clear();
     model.advance(RECOVERY_TIME);
     assert!(!model.world.is_mounted(keeper, VOLUME), "the app has started empty");
-    assert_eq!(stuck(&mut model), [(VOLUME.to_owned(), 1)].into());
+    let found = Blocked { number: 1, damage: Damage::Missing };
+    assert_eq!(blocked(&mut model), [(VOLUME.to_owned(), found.clone())].into());
 
     let last = model.ledger(VOLUME).confirmed.pop_last().expect("the app has written");
     model.ledger(VOLUME).confirmed.clear();
-    model.world.run_step(keeper, async |agent| takeover::give_up(&agent, VOLUME, 1).await).unwrap();
+    let give_up = async move |agent| damage::give_up(&agent, VOLUME, &found).await;
+    model.world.run_step(keeper, give_up).unwrap();
     model.advance(2 * RECOVERY_TIME);
     assert!(model.world.is_mounted(keeper, VOLUME), "the app stays down");
     model.recover();

@@ -1,16 +1,16 @@
 //! The shop's database as a PostgreSQL server with synchronous replication: the server, its receiver, and the agent's
 //! task that reports to the real core. Commits are numbered writes to its volume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster_data_steps::StoredCopy;
 use muster_logic::core::{Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::standby::sync::{Recovery, candidates, incoming, recoveries};
 use muster_logic::volumes::standby::work::{Order, work};
 use muster_model::{
-    ContainerState, Database, HostId, Moment, ReplicaId, SyncNote, SyncSession, SyncStage,
+    ContainerState, Database, HostId, Moment, ReplicaId, StandbyCopy, SyncNote, SyncSession,
+    SyncStage,
 };
 
 use super::contents::{Writes, standby};
@@ -19,6 +19,8 @@ use crate::simulator::world::{SimEvent, World};
 use crate::standby::VOLUME;
 
 pub(crate) const DATABASE: &str = "shop/db";
+
+const MISSING_LOG: &str = "the log is missing";
 
 const TICK: Duration = Duration::from_millis(50);
 const TICKS_PER_COMMIT: u64 = 4;
@@ -102,6 +104,14 @@ struct Sender {
 impl Postgres {
     pub(crate) fn is_started(&self) -> bool {
         self.n_ticks > 0
+    }
+
+    pub(crate) fn delete_logs(&mut self, standby: usize) {
+        self.logs.retain(|(host, ..), _| *host != standby);
+    }
+
+    pub(super) fn check_log(&self, standby: usize, from: HostId, session: u64) -> Option<String> {
+        (!self.logs.contains_key(&(standby, from, session))).then(|| MISSING_LOG.to_owned())
     }
 }
 
@@ -357,15 +367,16 @@ impl World {
     pub(super) fn install_logs(
         &mut self,
         host: usize,
-        (name, copy): (&str, &StoredCopy),
+        (name, copy): (&str, &StandbyCopy),
+        parts: &BTreeSet<String>,
     ) -> BTreeMap<String, Option<String>> {
-        let logs = copy.state.logs.iter().filter(|(_, log)| copy.present.contains(&log.volume));
+        let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
         logs.map(|(database, log)| {
-            let commits = self.postgres.logs.get(&(host, copy.state.from.clone(), log.session));
+            let commits = self.postgres.logs.get(&(host, copy.from.clone(), log.session));
             let stored = self.contents.copies.get_mut(&(host, standby(name)));
             let part = stored.and_then(|(_, parts)| parts.get_mut(&log.volume));
             let installed = part.zip(commits).map(|(part, commits)| part.extend(commits));
-            (database.clone(), installed.is_none().then(|| "the log is missing".to_owned()))
+            (database.clone(), installed.is_none().then(|| MISSING_LOG.to_owned()))
         })
         .collect()
     }

@@ -1,9 +1,10 @@
 //! Sequences that once lost data, each with the seed of its network.
 
 use super::Action::{
-    BackUp, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Interrupt, Isolate, KillAgent,
-    LoseDisk, Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove, RemoveHost, Restart,
-    Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug, Up, Update,
+    BackUp, CutWitness, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Interrupt,
+    Isolate, KillAgent, LoseDisk, Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove,
+    RemoveHost, Restart, Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug,
+    Up, Update,
 };
 use super::App::{Blog, Shop};
 use super::agent::Mishap;
@@ -619,6 +620,23 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (0, FillDisk(1), 8_000),
             (1, PowerOffOwner, 200),
             (0, Promote, 8_000),
+        ],
+    ),
+    (
+        "the target of a move dies during the install, while the app of one of the volumes is down",
+        (Hosts::Witness, Shared::Folder),
+        7_200_074,
+        &[
+            (0, Interrupt(37, Mishap::Crash), 20_000),
+            (0, CutWitness(0), 1_500),
+            (1, CutWitness(1), 1_500),
+            (1, Move(1, false), 1_500),
+            (1, Rehearse(Shop), 200),
+            (0, Move(0, true), 1_500),
+            (0, Down(Shop), 200),
+            (1, Interrupt(23, Mishap::PowerCut), 8_000),
+            (1, Move(1, false), 8_000),
+            (1, Prune, 20_000),
         ],
     ),
     (

@@ -50,6 +50,17 @@ impl World {
         });
     }
 
+    /// Like [`Self::take_over_for`], for an existing container.
+    pub(crate) fn take_over_for_container(&mut self, host: usize, id: OperationId, name: String) {
+        self.spawn(host, format!("{id:?}"), async move |agent| {
+            let then = match takeover::complete_for(&agent, &name).await {
+                Ok(()) => Continuation::Start(name),
+                Err(failure) => Continuation::Finish(Err(failure)),
+            };
+            agent.call(move |world, host| world.proceed(host, id, then)).await;
+        });
+    }
+
     /// Copies a volume while its services run, as the first part of `volume mv --replace`.
     pub(super) fn begin_move(
         &mut self,

@@ -9,6 +9,7 @@ use muster_logic::autoscale::vertical::fits;
 use muster_logic::core::Event;
 use muster_logic::host::health::{Probe, ProbeResult};
 use muster_logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
+use muster_logic::volumes::standby::work::awaited_by;
 use muster_model::{
     AppName, CheckFailure, Container, ContainerState, EngineCheck, Health, Hook, HostFacts, Phase,
     PreStopHooks, is_path_name,
@@ -29,6 +30,8 @@ pub(crate) enum Continuation {
     Remove(String),
     /// The container has stopped and can be restarted.
     Start(String),
+    /// The container can be restarted once its data has failed over.
+    TakeOver(String),
     /// A post-start hook failed.
     Stop(String, Failure),
 }
@@ -44,6 +47,11 @@ fn to_failure(error: EngineError) -> Failure {
 
 fn finish_after(millis: u64, result: Result<(), EngineError>) -> (Duration, Continuation) {
     (Duration::from_millis(millis), Continuation::Finish(result.map_err(to_failure)))
+}
+
+fn awaits_takeover(host: &SimHost, container: &str) -> bool {
+    let found = host.core().machine().seen().container(container);
+    found.is_some_and(|it| !awaited_by(&host.core().view(), it).is_ok_and(|all| all.is_empty()))
 }
 
 /// Runs the post-start hooks until one fails.
@@ -119,6 +127,9 @@ impl World {
                 let pull = if images.is_empty() { 0 } else { 1_000 + self.rng.below(5_000) };
                 (Duration::from_millis(pull), Continuation::Pull(images))
             }
+            Operation::Start { container, .. } if awaits_takeover(host, &container) => {
+                (Duration::ZERO, Continuation::TakeOver(container))
+            }
             // The check before this start reports to the core, which has to wait until its earlier writes are applied.
             Operation::Start { container, .. } if self.postgres.is_started() => {
                 (Duration::ZERO, Continuation::Start(container))
@@ -191,6 +202,9 @@ impl World {
             Continuation::Run(run) if !run.continues.is_empty() => {
                 return self.take_over_for(index, id, run);
             }
+            Continuation::TakeOver(container) => {
+                return self.take_over_for_container(index, id, container);
+            }
             Continuation::Run(run) => match self.check_start(index, &run) {
                 Ok(()) => Continuation::Run(run),
                 Err(failure) => Continuation::Finish(Err(failure)),
@@ -205,6 +219,7 @@ impl World {
         engine.tick(now);
         let result = match then {
             Continuation::Finish(result) => result,
+            Continuation::TakeOver(_) => unreachable!("it has become a step"),
             Continuation::Run(run) => {
                 let image = engine.image(&run.container.image);
                 let fetched = match image {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use muster_sync::{Journal, Mark, Pass, Position, Progress, record_counts};
+use muster_sync::{Journal, Mark, Pass, Position, Progress, record_checksums};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
@@ -121,8 +121,8 @@ async fn attempt(
     };
     let Update { mut copy, location, .. } = update;
     let CopyLocation { root, journal, .. } = location.clone();
-    let count = move || record_counts(&root, &journal, &mut positions).map(|()| positions);
-    let baseline = (stored, blocking(count).await?);
+    let record = move || record_checksums(&root, &journal, &mut positions).map(|()| positions);
+    let baseline = (stored, blocking(record).await?);
     copy.size = copy.size.max(baseline.1.iter().map(|position| position.size).sum());
     let (sent, paused_ms, took) = (copy.sent, copy.paused_ms, start.elapsed().as_millis());
     let full_scan = baseline.1.iter().find_map(|position| position.unwatched.as_deref());

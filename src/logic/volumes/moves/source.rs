@@ -143,7 +143,7 @@ fn describe(
         revisions: BTreeMap::new(),
         takeover: takeover.unwrap_or_default(),
         synced_at: None,
-        n_files: BTreeMap::new(),
+        checksums: BTreeMap::new(),
         failure: None,
     };
     set.revisions = revisions(view, &set);

@@ -8,7 +8,9 @@ use crate::view::ClusterView;
 use crate::volumes::aside;
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::moves::records;
-use muster_model::{HostId, HostStandbys, Liveness, SetMove, StandbyCopy, is_path_name};
+use muster_model::{
+    HostId, HostStandbys, Liveness, SetMove, StandbyCopy, WallSeconds, is_path_name,
+};
 
 /// Returns the groups included in a move.
 pub(crate) fn moving_groups(view: &ClusterView<'_>, set: &SetMove) -> Vec<Group> {
@@ -32,12 +34,12 @@ pub(crate) fn left_by(view: &ClusterView<'_>, set: &SetMove) -> BTreeMap<String,
         let copies = view.state.standbys().filter_map(|(_, report)| report.copies.get(&name));
         let size = copies.max_by_key(|copy| copy.at).map_or(0, |copy| copy.size);
         let number = group.last_takeover(view);
-        let mut n_files = set.n_files.clone();
-        n_files.retain(|name, _| volumes.contains(name));
-        (
-            name,
-            StandbyCopy { size, n_files, ..StandbyCopy::new(volumes, set.to.clone(), at, number) },
-        )
+        let mut checksums = set.checksums.clone();
+        checksums.retain(|name, _| volumes.contains(name));
+        let earlier = set_aside(view).filter(|(path, _)| volumes.contains(*path));
+        let aside_since = earlier.map(|(_, at)| WallSeconds(at.0 + 1)).max();
+        let fallback = StandbyCopy::new(volumes, set.to.clone(), at, number);
+        (name, StandbyCopy { size, checksums, aside_since, ..fallback })
     };
     moving_groups(view, set).into_iter().map(describe).collect()
 }
@@ -82,8 +84,12 @@ pub(crate) fn valid(view: &ClusterView<'_>, own: &HostStandbys) -> BTreeMap<Stri
 
 /// Returns true if this host has the old files of a volume or folder. A folder is set aside soon after its move.
 fn has_files(view: &ClusterView<'_>, volume: &str, fallback: &StandbyCopy) -> bool {
+    let is_own = |(path, at)| path == volume && Some(at) >= fallback.aside_since;
+    view.has_volume(view.me, volume) || is_path_name(volume) && set_aside(view).any(is_own)
+}
+
+/// Returns the original and the time of each local copy on this host.
+fn set_aside<'v>(view: &'v ClusterView<'_>) -> impl Iterator<Item = (&'v str, WallSeconds)> {
     let listed = view.hosts.get(view.me).into_iter().flat_map(|own| &own.facts.volumes);
-    let mut set_aside = listed.filter_map(|name| aside::split(name));
-    view.has_volume(view.me, volume)
-        || is_path_name(volume) && set_aside.any(|(path, at)| path == volume && at >= fallback.at)
+    listed.filter_map(|name| aside::split(name))
 }

@@ -120,14 +120,22 @@ pub fn states(
 
 /// Returns the databases of which `host` has every confirmed commit, in its copy and the logs that continue it.
 pub fn in_sync(view: &ClusterView<'_>, host: &HostId, copy: &StandbyCopy) -> BTreeSet<String> {
-    let Some(source) = report(view, &copy.from) else { return BTreeSet::new() };
-    let logs = copy.logs.iter().filter(|(name, log)| {
+    let logs = trusted_logs(view, copy);
+    let intact = logs.filter(|(_, log)| failure(view, host, (&copy.from, log.session)).is_none());
+    intact.map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the logs of a copy without which their server has not confirmed any commit.
+pub(super) fn trusted_logs<'c>(
+    view: &ClusterView<'_>,
+    copy: &'c StandbyCopy,
+) -> impl Iterator<Item = (&'c String, &'c CopyLog)> {
+    copy.logs.iter().filter(move |(name, log)| {
         let others = view.state.standbys().map(|(_, report)| &report.sync.ledger);
-        let is_waited_for = source.ledger.is_in_sync(&copy.from, (name, log.session), others);
-        (is_waited_for || has_complete_log(view, copy, name))
-            && failure(view, host, (&copy.from, log.session)).is_none()
-    });
-    logs.map(|(name, _)| name.clone()).collect()
+        report(view, &copy.from)
+            .is_some_and(|it| it.ledger.is_in_sync(&copy.from, (name, log.session), others))
+            || has_complete_log(view, copy, name)
+    })
 }
 
 /// Returns what the takeover of a volume means for each database that was in sync.

@@ -1,13 +1,14 @@
 //! Blocks automatic failover while a database is between sessions.
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
-//! until the next session has a copy. If its host or disk fails in that gap, failover is manual.
+//! until the next session has a copy. If its host or disk fails in that gap, failover is manual. The same holds if
+//! the standby loses its log before the server's host has ended the session.
 //!
 //! A gap belongs to the data directory, so it survives a rename of the service, a move and `down`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sync::{Candidate, CopiedMount, copied_mounts, report, services};
+use super::sync::{Candidate, CopiedMount, copied_mounts, failure, report, services, trusted_logs};
 use super::{Group, groups};
 use crate::view::ClusterView;
 use crate::volumes::running;
@@ -16,8 +17,8 @@ use muster_model::{
     WallSeconds, clean_path, database_name, is_within,
 };
 
-/// Returns a database whose commits a copy may lack, although its standby has not failed. For a database of another app,
-/// whose services this app's members must not see, it returns the name of the shared data.
+/// Returns a database whose commits a copy may lack, unless its host has recorded that the standby failed. For a database
+/// of another app, whose services this app's members must not see, it returns the name of the shared data.
 pub fn database_ahead_of(
     view: &ClusterView<'_>,
     (revision, group): (&Revision, &Group),
@@ -29,6 +30,7 @@ pub fn database_ahead_of(
     };
     service_ahead_of(view, (revision, group), copy).or_else(|| {
         let is_ahead = waiting_sessions(view, &copy.from).any(is_behind)
+            || lost_logs(view, copy).next().is_some()
             || is_other_app_ahead(view, group, copy);
         is_ahead.then(|| group.name().to_owned())
     })
@@ -56,6 +58,7 @@ fn service_ahead_of(
         let name = database_name(&group.app, service);
         let session = waiting_sessions(view, host).find(|(known, _)| **known == name);
         let is_ahead = match (session, source.and_then(|it| it.notes.get(&name))) {
+            _ if lost_logs(view, copy).any(|lost| *lost == name) => true,
             (Some((_, session)), _) => {
                 copy.logs.get(&name).is_none_or(|log| log.session != session.id)
             }
@@ -69,6 +72,18 @@ fn service_ahead_of(
         };
         is_ahead.then_some(name)
     })
+}
+
+/// Returns the databases whose standby has given up a log that their commits still rely on.
+fn lost_logs<'c>(
+    view: &ClusterView<'_>,
+    copy: &'c StandbyCopy,
+) -> impl Iterator<Item = &'c String> {
+    let lost = trusted_logs(view, copy).filter(move |(_, log)| {
+        let mut hosts = view.state.standbys();
+        hosts.any(|(host, _)| failure(view, host, (&copy.from, log.session)).is_some())
+    });
+    lost.map(|(name, _)| name)
 }
 
 fn waiting_sessions<'a>(

@@ -5,18 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::damage::Damage;
 use super::{Group, SUFFIX, groups, keepers, sync};
 use crate::host::operation::{Failure, StandbyPromotion};
+use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
-use crate::volumes::missing::{forget_command, lacks};
+use crate::volumes::missing::lacks;
 use crate::volumes::snapshots::is_on_trial;
-use crate::volumes::{last_run, moves, planned_revision};
+use crate::volumes::{last_run, moves, planned_data, planned_revision};
 use muster_model::{
-    AppName, CopyLog, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
-    WallSeconds, is_path_name, is_within,
+    AppName, Container, CopyLog, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy,
+    Takeover, VolumeSpec, WallSeconds, is_path_name, is_within,
 };
 
 /// Time between updates while a host shuts down. The host waits for an update that has its last writes.
@@ -237,10 +239,24 @@ pub fn incoming_takeover<'a>(
     (takeover.host == *view.me && !takeover.moved).then_some(takeover)
 }
 
-/// Returns true if a user has accepted an incomplete copy of a volume for this takeover.
-pub fn is_waived(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
-    let waived = view.state.standbys_of(&takeover.host).and_then(|it| it.waived.get(volume));
-    waived == Some(&(takeover.number, takeover.at))
+/// Like [`continues`], for the data of an existing container. A move that is interrupted leaves its old containers.
+///
+/// # Errors
+///
+/// If this host no longer has one of the copies.
+pub fn awaited_by(
+    view: &ClusterView<'_>,
+    Container { replica, generation, .. }: &Container,
+) -> Result<Vec<StandbyPromotion>, Failure> {
+    let mount = |plan: &Plan| {
+        let own = plan.of_replica(replica).iter().find(|it| it.generation == *generation)?;
+        let revision = view.state.revision(&replica.app, &own.revision)?;
+        let deployment = spec_of(view.state, plan, own)?;
+        Some((revision, planned_data(view, (revision, &deployment), &replica.service)))
+    };
+    let plan = view.plans.get(&replica.app).filter(|plan| !plan.takeovers.is_empty());
+    let Some((revision, data)) = plan.and_then(|plan| mount(plan)) else { return Ok(Vec::new()) };
+    continues(view, revision, data.iter().map(|data| &data.name))
 }
 
 /// Returns the standby copies that have yet to become these volumes.
@@ -273,7 +289,7 @@ pub fn continues<'n>(
         let (copy, info) = copies
             .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
             .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
-            .ok_or_else(|| lost_copy(name))?;
+            .ok_or_else(|| Damage::Missing.failure(name))?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
             .flat_map(|planned| planned.data_specs());
@@ -294,16 +310,6 @@ pub fn continues<'n>(
         found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }
     Ok(found)
-}
-
-/// Returns the failure of a takeover whose copy is missing or incomplete.
-pub fn lost_copy(volume: &str) -> Failure {
-    let command = forget_command(volume);
-    format!(
-        "this host has lost its copy of volume `{volume}`, or some of its files; bring back the disk \
-         or the files, or continue with what is left: `{command}`"
-    )
-    .into()
 }
 
 /// Returns true if the host with the original of a copy is lost, and no other copy has taken over all of it.

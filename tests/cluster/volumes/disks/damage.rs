@@ -1,4 +1,4 @@
-//! Standby copies from which somebody deletes files.
+//! Standby copies whose files somebody deletes or edits.
 
 use super::*;
 
@@ -20,12 +20,14 @@ fn copy_that_lost_a_file_does_not_take_over() {
     sh(cluster, "h2", &format!("mv {COPIED}/two pool/")).success();
     cluster.await_alive("h2", 1);
     await_output(cluster, "h2", "MUSTER volume failover -y --detach notes && echo done", "done");
-    wait_for("`ps` has the reason", LONG_TIMEOUT, || {
-        app.reason("h2").contains("some of its files")
-    });
+    let await_reason =
+        |text: &str| wait_for(text, LONG_TIMEOUT, || app.reason("h2").contains(text));
+    await_reason("has lost 1 of its files");
+    sh(cluster, "h2", &format!("cd {COPIED} && touch stray")).success();
+    await_reason("have been changed");
     assert!(cluster.containers("h2", "notes").is_empty());
 
-    sh(cluster, "h2", &format!("mv pool/two {COPIED}/")).success();
+    sh(cluster, "h2", &format!("mv pool/two {COPIED}/ && rm {COPIED}/stray")).success();
     app.assert_runs("h2", "one two");
 }
 

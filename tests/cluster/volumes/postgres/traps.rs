@@ -29,7 +29,7 @@ fn take_over_after(db: &Database, session: &Session, script: &str) {
 }
 
 #[test]
-fn missing_segment_is_reported_as_lost_commits() {
+fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     let rules = "sync: true, every: 1h, failover: auto";
     let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
     let session = (0..N_ATTEMPTS).find_map(|_| {
@@ -38,11 +38,34 @@ fn missing_segment_is_reported_as_lost_commits() {
         (!db.has_ended(&session)).then_some(session)
     });
     let session = session.expect("a session lasts for three segments");
-    let segments = segments(&db, &session.standby);
-    take_over_after(&db, &session, &format!("rm {}", segments[segments.len() - 2]));
+    let (standby, segments) = (&session.standby, segments(&db, &session.standby));
+    let [.., earlier, newest] = &segments[..] else { panic!("too few segments: {segments:?}") };
+    let marker = newest.trim_end_matches(".partial").replace("/0000000", "/reached-0000000");
+    wait_for("the receiver has seen the newest segment", LONG_TIMEOUT, || {
+        db.exec(standby, &["test", "-e", &marker]).code == 0
+    });
+    // Without a receiver, nothing notices the loss before the takeover is planned.
+    db.control(&["stop", standby, "agent", "STOP"]);
+    db.cut_power(&session.writer);
+    db.control(&["stop", standby, "agent", "KILL"]);
+    db.run_on(standby, &format!("mv {earlier} {newest} /srv"));
+    db.start_agent(standby);
+    let await_reason = |reason: &str| {
+        wait_for(reason, LONG_TIMEOUT, || {
+            db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
+        });
+        assert!(db.containers(standby, "db").is_empty(), "it has started without its commits");
+    };
+    await_reason("commits of `shop/db` are missing (the end of the log is missing)");
+    db.run_on(standby, &format!("mv /srv/*.partial {newest}"));
+    await_reason("commits of `shop/db` are missing (the log is damaged or has a gap");
+
+    db.run_on(standby, "MUSTER volume forget --yes shop_data");
     db.await_commits();
     assert!(!db.take_lost().is_empty(), "the segment was not needed");
-    db.await_event("`shop/db` may have lost the commits");
+    wait_for("`ps` reports the loss", LONG_TIMEOUT, || {
+        db.run_on(standby, "MUSTER ps --json").contains("and may have lost the last")
+    });
 }
 
 #[test]

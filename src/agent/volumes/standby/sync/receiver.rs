@@ -166,8 +166,8 @@ async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallibl
     let (mut asked, mut newest, mut was_damaged) = (Instant::now(), None, false);
     loop {
         sleep(POLL_INTERVAL).await;
-        let folder = folder.to_owned();
-        let survey = blocking(move || stream::survey(&folder)).await;
+        let path = folder.to_owned();
+        let survey = blocking(move || stream::survey(&path)).await;
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
         let last = survey.range.map(|(_, last)| last);
         let is_damaged = survey.has_gap || last < newest;
@@ -176,6 +176,11 @@ async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallibl
         }
         if survey.is_full {
             return Err(FULL.to_owned());
+        }
+        if let Some(segment) = last.clone().filter(|_| last > newest) {
+            let path = folder.to_owned();
+            let marked = blocking(move || stream::mark_reached(&path, &segment)).await;
+            marked.map_err(|error| format!("cannot write to the log's folder: {error}"))?;
         }
         (newest, was_damaged) = (newest.max(last), is_damaged);
         if survey.size > LONG_LOG && asked.elapsed() > UPDATE_INTERVAL_MIN {
