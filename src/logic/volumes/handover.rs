@@ -152,15 +152,22 @@ pub fn is_only_copy_left(
         && view.liveness(host) == Liveness::Alive
 }
 
-/// Returns the takeovers of a volume on which a host has not acted.
+/// Returns the takeovers of a volume on which a host has not acted. Includes those in plans from a partition, since
+/// the plan of the other side can win until a coordinator has merged both.
 pub(super) fn new_takeovers<'a>(
     view: &ClusterView<'a>,
     volume: &str,
     host: &HostId,
 ) -> impl Iterator<Item = (&'a Plan, &'a Takeover)> {
     let done = view.state.standbys_of(host).and_then(|report| report.done.get(volume));
-    let all =
-        view.plans.values().filter_map(move |plan| Some((*plan, plan.takeovers.get(volume)?)));
+    let with_data = view.plans.values().filter(|plan| !plan.pins.is_empty());
+    let rivals = with_data.flat_map(|plan| view.rivals(plan));
+    // Other hosts never see the plans that this host cannot store.
+    let is_known = |plan: &&Plan| {
+        plan.coordinator != *view.me || !view.state.stepped_aside().contains(view.me)
+    };
+    let plans = view.plans.values().copied().chain(rivals.filter(is_known));
+    let all = plans.filter_map(move |plan| Some((plan, plan.takeovers.get(volume)?)));
     all.filter(move |(_, takeover)| done.is_none_or(|done| *done < takeover.number))
 }
 

@@ -175,7 +175,11 @@ impl World {
             Mishap::PowerCut | Mishap::PeerPowerCut => self.power_off(victim),
             Mishap::Crash | Mishap::PeerCrash => {
                 self.kill_agent(victim);
+                // The real store preallocates, so an agent can record its start on a full disk.
+                self.hosts[victim].disk.files.set_room(None);
                 self.start_agent(victim);
+                let host = &self.hosts[victim];
+                host.disk.files.set_room(host.is_disk_full.then_some(0));
             }
             Mishap::BadDisk => _ = self.contents.bad_disks.insert(victim),
         }

@@ -640,6 +640,31 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
         ],
     ),
     (
+        "a follower's revision names the dead host, while a cancelled move hides where its data went",
+        (Hosts::Three, Shared::Folder),
+        8_100_116,
+        &[
+            (0, PowerOffOwner, 200),
+            (0, Drain(1), 8_000),
+            (1, Promote, 200),
+            (0, Move(1, false), 20_000),
+            (2, Move(2, false), 1_500),
+        ],
+    ),
+    (
+        "a plan from a partition hides the takeover of a folder that another app writes to",
+        (Hosts::Auto(2), Shared::FolderOfOtherService),
+        8_200_076,
+        &[
+            (0, DownWithVolumes(Shop), 20_000),
+            (0, Up(Shop, 0), 200),
+            (1, LoseDisk, 20_000),
+            (1, Unplug(1), 0),
+            (0, RollbackWithData(Blog), 20_000),
+            (1, Up(Blog, 3), 1_500),
+        ],
+    ),
+    (
         "a spare copy is chosen just as the first keeper returns",
         (Hosts::Auto(3), Shared::FolderOfOtherService),
         7_000_602,

@@ -6,7 +6,7 @@ use crate::legacy::moves::premature;
 use crate::plan::Planner;
 use crate::plan::gang::gang_of;
 use crate::plan::targets::Target;
-use crate::volumes::handover::moved_to;
+use crate::volumes::handover::{handover, moved_to};
 use muster_model::{Assignment, DataOrigin, HostId, Placement, Replicas};
 
 impl Planner<'_> {
@@ -71,12 +71,12 @@ impl Planner<'_> {
         self.pins.entry(data).or_insert_with(|| host.clone());
     }
 
-    /// Returns true if the revision names a host without the data, and an earlier plan has already corrected that.
-    /// Following the revision again would start services on empty data.
+    /// Returns true if the revision names a host without the current data, and an earlier plan has already corrected
+    /// that. Following the revision again would send services to empty or old data.
     fn is_stale_location(&self, data: &str, host: &HostId) -> bool {
         self.previous.is_some_and(|plan| plan.revision == *self.revision.id())
             && self.pins.get(data).is_some_and(|pinned| self.view.has_volume(pinned, data))
-            && !self.view.has_volume(host, data)
+            && (!self.view.has_volume(host, data) || handover(self.view, data, host).is_some())
     }
 
     /// Moves a replica if its host had its data when it was placed. Data that is elsewhere for other reasons, such as two
