@@ -10,7 +10,7 @@ use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::damage::{Damage, is_waived};
 use muster_logic::volumes::standby::work::{incoming_takeover, work};
-use muster_model::{Failure, HostStandbys, Takeover};
+use muster_model::{AppName, Failure, HostStandbys, Takeover};
 
 /// What this host knows about the takeovers that it has yet to complete.
 #[derive(Debug)]
@@ -93,6 +93,13 @@ impl Pending {
     }
 }
 
+/// Returns the error for a volume whose copy has this damage.
+pub(crate) async fn failure(host: &impl Host, volume: &str, damage: Damage) -> Failure {
+    let volume = volume.to_owned();
+    let described = host.query(move |core| damage.failure(&core.view(), &volume)).await;
+    described.unwrap_or_else(|failure| failure)
+}
+
 /// A takeover of a volume that waits for a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
@@ -125,7 +132,7 @@ pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Fail
             results.insert(volume, damage);
         }
         // The other parts of a damaged copy only count if the takeover uses that copy.
-        if results.values().all(Option::is_none) || chosen.iter().any(|it| it.copy == *name) {
+        if results.values().all(Option::is_none) || chosen.iter().any(|(_, it)| it.copy == *name) {
             results.retain(|volume, _| found[volume].is_some());
             found.extend(results);
         }
@@ -151,7 +158,7 @@ pub async fn give_up(host: &impl Host, volume: &str, blocked: &Blocked) -> Resul
         return host.report(waive(database)).await;
     }
     host.report(waive(volume)).await?;
-    for StandbyPromotion { copy, volumes, .. } in promotions(host).await? {
+    for (_, StandbyPromotion { copy, volumes, .. }) in promotions(host).await? {
         if volumes.values().any(|spec| spec.name == volume)
             && (report.fallbacks.contains_key(&copy) || host.stored_copy(&copy).await?.is_some())
         {
@@ -164,9 +171,10 @@ pub async fn give_up(host: &impl Host, volume: &str, blocked: &Blocked) -> Resul
     host.report(StandbyEvent::TookOver([volume.to_owned()].into(), takeover.number)).await
 }
 
-/// Returns the copies that pending takeovers will promote. Omits copies that this host no longer lists.
-async fn promotions(host: &impl Host) -> Result<Vec<StandbyPromotion>, Failure> {
+/// Returns the copies that pending takeovers will promote, with their apps. Omits copies that this host no longer lists.
+pub(crate) async fn promotions(
+    host: &impl Host,
+) -> Result<Vec<(AppName, StandbyPromotion)>, Failure> {
     let now = host.now().await;
-    let all = host.query(move |core| work(&core.view(), now).takeovers).await?;
-    Ok(all.into_iter().map(|(_, promotion)| promotion).collect())
+    host.query(move |core| work(&core.view(), now).takeovers).await
 }

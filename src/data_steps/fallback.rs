@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::damage::Pending;
+use crate::damage::{Pending, failure};
 use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
@@ -96,7 +96,7 @@ pub(crate) async fn install(
 ) -> Result<(), Failure> {
     for name in promotion.volumes.values().map(|spec| &spec.name) {
         if let Some(damage) = pending.check_fallback(host, &promotion.copy, name).await? {
-            return Err(damage.failure(name));
+            return Err(failure(host, name, damage).await);
         }
     }
     for (key, spec) in &promotion.volumes {
@@ -120,7 +120,7 @@ pub(crate) async fn install(
         }
         let is_missing = !host.exists(name).await? || host.lacks_disk(name).await?;
         if is_missing && !pending.waived.contains(name) {
-            return Err(Damage::Missing.failure(name));
+            return Err(failure(host, name, Damage::Missing).await);
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");
     }

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::damage::Pending;
+use crate::damage::{self, Pending, failure};
 use crate::host::{Content, Host, Place, StoredCopy, request};
 use crate::{LOCK_TIMEOUT, fallback, retire};
 use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
-use muster_logic::volumes::handover::is_half_installed;
-use muster_logic::volumes::moves;
+use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
+use muster_logic::volumes::missing::forget_command;
 use muster_logic::volumes::standby::damage::Damage;
 use muster_logic::volumes::standby::work::awaited_by;
+use muster_logic::volumes::{last_run, moves};
 use muster_model::{AppName, Failure, Replay, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
@@ -74,6 +75,44 @@ pub async fn complete_for(host: &impl Host, container: &str) -> Result<(), Failu
     Ok(())
 }
 
+/// Ends the pending takeover of a volume whose content the caller is about to replace, however damaged its copy is.
+/// No container may start on the volume until then.
+///
+/// # Errors
+///
+/// Like [`complete`]. Changes nothing if the damage of another volume blocks the same takeover.
+pub async fn complete_for_recovery(host: &impl Host, volume: &str) -> Result<(), Failure> {
+    let name = volume.to_owned();
+    let describe = move |core: &Core| {
+        let view = core.view();
+        let app = awaits_takeover(&view, &name, view.me)?;
+        let (key, spec) = last_run(&view, app)?.data_spec(&name)?;
+        Some(request(app.as_str(), key, spec.clone()))
+    };
+    let Some(created) = host.query(describe).await? else { return Ok(()) };
+    let has = |promotion: &StandbyPromotion, name: &str| {
+        promotion.volumes.values().any(|spec| spec.name == name)
+    };
+    let find = |all: Vec<(AppName, _)>| all.into_iter().find(|(_, it)| has(it, volume));
+    let mut blocked = damage::blocked(host).await?;
+    let own = blocked.remove(volume);
+    if let Some((_, promotion)) = find(damage::promotions(host).await?)
+        && let Some((other, found)) = blocked.into_iter().find(|(other, _)| has(&promotion, other))
+    {
+        let command = forget_command(&other);
+        let reason = found.damage;
+        return Err(format!("`{other}` cannot fail over: {reason}; run `{command}` first").into());
+    }
+    if let Some(own) = own {
+        damage::give_up(host, volume, &own).await?;
+    }
+    if let Some((app, promotion)) = find(damage::promotions(host).await?) {
+        complete(host, &app, &promotion).await?;
+    }
+    // Nothing may be left of the copy.
+    host.create(&created).await
+}
+
 async fn install(
     host: &impl Host,
     app: &AppName,
@@ -82,13 +121,15 @@ async fn install(
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
     let names = || promotion.volumes.values().map(|spec| &spec.name);
-    let lost = || Damage::Missing.failure(names().next().unwrap_or(copy));
-    let (stored, number) = (host.stored_copy(copy).await?.ok_or_else(lost)?, promotion.number);
+    let Some(stored) = host.stored_copy(copy).await? else {
+        return Err(failure(host, names().next().unwrap_or(copy), Damage::Missing).await);
+    };
+    let number = promotion.number;
     let (mut installed, mut damaged) = (BTreeSet::new(), BTreeSet::new());
     // Nothing changes until each part is intact, or a user has accepted its loss.
     for name in names() {
         if let Some(damage) = pending.check_part(host, (copy, &stored), (name, number)).await? {
-            return Err(damage.failure(name));
+            return Err(failure(host, name, damage).await);
         }
     }
     for name in names().filter(|name| !stored.present.contains(*name)) {

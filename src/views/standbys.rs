@@ -8,6 +8,7 @@ use crate::sync::outcomes::Outcomes;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
@@ -16,7 +17,7 @@ use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
-    AppName, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, database_name,
+    Liveness, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, database_name,
     is_within,
 };
 
@@ -26,8 +27,29 @@ const RECENT_SECONDS: u64 = 24 * 3600;
 /// Seconds for which a takeover raises an alert.
 const ALERT_SECONDS: u64 = 3600;
 
-/// Describes the recent takeovers of each app: what was lost, and where that is.
-pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(AppName, String)> {
+/// Seconds after which an incomplete takeover raises an alert.
+const STALL_SECONDS: u64 = 60;
+
+/// Returns the subject and message of an alert for each app whose takeover does not complete.
+pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
+    let describe = |Plan { app, takeovers, .. }: &Plan| {
+        let (_, takeover) = takeovers.iter().find(|(volume, takeover)| {
+            wall.0.saturating_sub(takeover.at.0) > STALL_SECONDS
+                && awaits_takeover(view, volume, &takeover.host).is_some()
+        })?;
+        let [from, to] = [&takeover.from, &takeover.host].map(|host| view.host_name(host));
+        let message = format!(
+            "app `{app}` has not completed its failover from `{from}` to `{to}`; \
+             `muster ps -p {app}` says why"
+        );
+        Some((format!("{app}.stalled"), message))
+    };
+    view.plans.values().copied().filter_map(describe).collect()
+}
+
+/// Returns the subject and message of an alert for the recent takeovers of each app: what was lost, and where that is.
+/// The subject has the time, so that a second failover gets an alert of its own.
+pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |plan: &&Plan| {
         let all = plan.takeovers.iter().filter(|(_, takeover)| {
             !takeover.moved && wall.0.saturating_sub(takeover.at.0) < ALERT_SECONDS
@@ -35,7 +57,7 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(AppName, Str
         let lost = |takeover: &Takeover| takeover.at.0.saturating_sub(takeover.copied.0);
         let (_, takeover) = all.clone().max_by_key(|(_, it)| (it.at, lost(it)))?;
         let (app, outcomes) = (plan.app.clone(), Outcomes::of(view, &plan.app, all.clone()));
-        if outcomes.is_awaited(takeover, wall) {
+        if outcomes.is_pending() {
             return None;
         }
         let loss = match outcomes.describe(all.clone().map(|(_, it)| lost(it)).max()?) {
@@ -55,7 +77,7 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(AppName, Str
             "app `{app}` failed over from `{from}` to `{to}`{loss}; once the old data is back, \
              `{from}` {keeps} it as `{old}`"
         );
-        Some((app, message))
+        Some((format!("{app}.failover@{}", takeover.at.0), message))
     };
     view.plans.values().filter_map(describe).collect()
 }
@@ -103,7 +125,13 @@ pub(super) fn annotate_standbys(
                     false => format!("{age} old"),
                 };
                 let gap = database_ahead_of(view, (revision, &group), copy)
-                    .map(|name| format!(" and may lack the last commits of `{name}`"))
+                    .map(|name| {
+                        let from = view.host_name(&copy.from);
+                        format!(
+                            " and may lack the last commits of `{name}`; to keep them, bring \
+                             `{from}` back instead"
+                        )
+                    })
                     .unwrap_or_default();
                 let copy = format!("the copy on `{}`, which is {state}", view.host_name(host));
                 let advice = match countdown {
@@ -122,6 +150,14 @@ pub(super) fn annotate_standbys(
                     None => format!("; `muster volume failover {name}` fails over to {copy}{gap}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);
+            } else if let Some(from) =
+                from.filter(|it| is_waiting && view.liveness(it) == Liveness::Dead)
+            {
+                let from = view.host_name(from);
+                replica.reason.get_or_insert_default().push_str(&format!(
+                    "; no copy can take over, so bring `{from}` back, or give up its data \
+                     with `muster host forget --force {from}`"
+                ));
             } else if let Some(takeover) =
                 takeover_of(revision, &group, &replica.replica.service, &takeovers)
             {

@@ -30,7 +30,7 @@ use muster_runtime::http_client::DELIVERY_TIMEOUT;
 impl Alerts for Agent {
     async fn alerts(&self) -> Result<AlertsView, ApiError> {
         let cluster = self.cluster()?;
-        let (channels, open) = cluster.core.query(task::load).await?;
+        let (channels, mut open) = cluster.core.query(task::load).await?;
         let failures = self.delivery_failures(&cluster).await?;
         let view = |(name, channel): (String, Channel)| {
             let (kind, target) = send::describe(&channel.receiver);
@@ -39,6 +39,11 @@ impl Alerts for Agent {
             let thresholds = channel.effective_thresholds();
             ChannelView { name, kind, target, after_seconds, thresholds, failures }
         };
+        // The stored message is the one that was sent. Its cause may have changed since.
+        let wall = cluster.core.now().wall;
+        for alert in cluster.core.query(move |core| problems::cluster_alerts(core, wall)).await? {
+            open.entry(alert.id()).and_modify(|known| known.alert = alert);
+        }
         let mut open: Vec<OpenAlert> = open.into_values().collect();
         open.sort_by_key(|alert| alert.since);
         let channels = channels.into_iter().map(view).collect();

@@ -9,18 +9,21 @@ use std::time::Duration;
 
 use muster_sync::Pass;
 
-use super::COPY_TIMEOUT;
 use super::missing::check_disk;
+use super::{COPY_TIMEOUT, CopyGuard};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
+use muster_data_steps::takeover;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
+use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{APP, split};
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::moves::is_changing_hosts;
 use muster_logic::volumes::uses::local_uses;
-use muster_model::{HostId, WallSeconds};
+use muster_model::{AppName, HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::folders::Folders;
 use muster_storage::start_gate::await_release;
@@ -38,10 +41,11 @@ impl Agent {
         cluster: &Cluster,
         request: &PromoteVolume,
     ) -> Result<Option<VolumePromoted>, ApiError> {
-        if split(&request.volume).is_none() {
-            return Ok(None);
-        }
-        let found = prepare(&self.volumes().await?, request, cluster.core.now().wall)?;
+        let Some((original, _)) = split(&request.volume) else { return Ok(None) };
+        let original = original.to_owned();
+        let pending = cluster.core.query(move |core| pending_target(&core.view(), &original));
+        let (pending, now) = (pending.await?, cluster.core.now().wall);
+        let found = prepare(&self.volumes().await?, request, pending.as_ref(), now)?;
         let Some(found) = found.as_ref().filter(|_| !request.dry_run) else { return Ok(found) };
         let names = [found.from.clone(), found.host.clone()];
         let ids = move |core: &Core| {
@@ -63,10 +67,18 @@ impl Agent {
     }
 }
 
+/// Returns the host and the app of a volume's pending takeover. That host does not list the volume yet.
+fn pending_target(view: &ClusterView<'_>, volume: &str) -> Option<(String, AppName)> {
+    view.hosts
+        .keys()
+        .find_map(|host| Some((view.host_name(host), awaits_takeover(view, volume, host)?.clone())))
+}
+
 /// Finds the data and the volume that it belongs to. In the result, `from` has the data and `host` has the volume.
 fn prepare(
     all: &ClusterVolumes,
     request: &PromoteVolume,
+    pending: Option<&(String, AppName)>,
     now: WallSeconds,
 ) -> Result<Option<VolumePromoted>, ApiError> {
     let name = &request.volume;
@@ -106,6 +118,7 @@ fn prepare(
     let target = targets
         .first()
         .and_then(|(host, view)| Some((*host, view.apps.first().or(view.volume.app.as_ref())?)));
+    let target = pending.map(|(host, app)| (host, app)).or(target);
     let (host, app) = target.ok_or_else(|| {
         ApiError::user(format!("no app uses volume `{original}` on a reachable host"))
             .hint("start its app with `muster up` first")
@@ -164,34 +177,60 @@ impl Cluster {
     ) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
         // The step that has set the data aside may still hold its lock.
-        let _original = self.mover.lock(original, LOCK_TIMEOUT).await?;
         let _aside = self.mover.lock(name, LOCK_TIMEOUT).await?;
-        check_disk(storage, original).await?;
-        let current = find(storage, original).await?;
-        if current.driver != "local" || !current.options.is_empty() {
-            return Err(format!("volume `{original}` has a driver or driver options").into());
-        }
+        let volume = original.to_owned();
+        let is_pending =
+            move |core: &Core| awaits_takeover(&core.view(), &volume, core.me()).is_some();
+        let target = match self.core.query(is_pending).await.map_err(|error| error.message)? {
+            true => None,
+            false => Some(self.lock_target(original).await?),
+        };
         let Some(host) = remote else {
             await_release(storage, name, Duration::ZERO).await?;
-            self.swap(original, find(storage, name).await?.folder, current.folder).await?;
+            self.swap(original, find(storage, name).await?.folder, target).await?;
             return storage.remove_volume(name).await.map_err(Failure::from);
         };
         let (copy, folder) = aside::create(storage, original, Reason::Incomplete, now).await?;
         let result = async {
             self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
-            self.swap(original, folder, current.folder).await
+            self.swap(original, folder, target).await
         };
         let result = result.await;
         storage.remove_volume(&copy).await?;
         result
     }
 
+    /// Locks a volume whose content can be replaced, and returns its folder.
+    async fn lock_target(&self, volume: &str) -> Result<(CopyGuard<'_>, PathBuf), Failure> {
+        let guard = self.mover.lock(volume, LOCK_TIMEOUT).await?;
+        check_disk(&self.storage, volume).await?;
+        let current = find(&self.storage, volume).await?;
+        if current.driver != "local" || !current.options.is_empty() {
+            return Err(format!("volume `{volume}` has a driver or driver options").into());
+        }
+        Ok((guard, current.folder))
+    }
+
     /// Makes a folder the content of a volume while its services are stopped. After a crash, the volume has either its
-    /// old or its new content, and the other content is set aside.
-    async fn swap(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
+    /// old or its new content, and the other content is set aside. `target` is `None` while the volume awaits a takeover,
+    /// which is completed first.
+    async fn swap(
+        &self,
+        volume: &str,
+        new: PathBuf,
+        target: Option<(CopyGuard<'_>, PathBuf)>,
+    ) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let swap = async {
             let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
+            let take_over = async {
+                takeover::complete_for_recovery(&self.local_host(), volume).await?;
+                self.lock_target(volume).await
+            };
+            let (_guard, current) = match target {
+                Some(target) => target,
+                None => take_over.await.map_err(|failure| failure.reason)?,
+            };
             let name = volume.to_owned();
             let is_moving =
                 self.core.query(move |core| is_changing_hosts(&core.view(), &name)).await;

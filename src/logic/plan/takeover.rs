@@ -85,6 +85,7 @@ impl<'a> Planner<'a> {
                     number: number + 1,
                     host: host.clone(),
                     from,
+                    was_down: is_dead,
                     copied: copy.at,
                     at: self.view.wall().unwrap_or_default(),
                     sequence: self.revision.sequence,

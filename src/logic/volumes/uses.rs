@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::handover::{Handover, handover, moved_to};
+use super::handover::{Handover, awaits_takeover, handover, moved_to};
 use super::moves::{self, Move};
 use super::snapshots::sources::mounts;
 pub use crate::deprecated::uses::*;
@@ -141,7 +141,9 @@ fn current_host<'a>(
         Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
         None => {
             let current = pinned.map(|host| moved_to(view, name, host).unwrap_or(host));
-            current.filter(has).or_else(|| moved_to(view, name, view.me))
+            // The new host of a takeover only lists the volume once that is complete.
+            let is_due = |host: &&HostId| awaits_takeover(view, name, host).is_some();
+            current.filter(|it| has(it) || is_due(it)).or_else(|| moved_to(view, name, view.me))
         }
     }
 }

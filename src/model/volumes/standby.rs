@@ -207,6 +207,9 @@ pub struct Takeover {
     pub host: HostId,
     /// The host that had the volume.
     pub from: HostId,
+    /// Whether that host was down. If not, it could not find the volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_down: bool,
     /// The time of the copy, by the clock of the former host.
     pub copied: WallSeconds,
     /// The time of the takeover, by the coordinator's clock.

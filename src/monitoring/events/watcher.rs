@@ -72,7 +72,7 @@ impl Watcher {
             self.diff_rollouts(core, &mut events);
             self.diff_scaling(core, &mut events);
             self.diff_failed_moves(core, &mut events);
-            self.diff_takeovers(core, wall, &mut events);
+            self.diff_takeovers(core, &mut events);
         }
         if before.is_none() {
             let name = &core.facts().name;
@@ -214,13 +214,12 @@ impl Watcher {
     }
 
     /// Volumes that continue from standby copies, reported by the coordinator.
-    fn diff_takeovers(&mut self, core: &Core, wall: WallSeconds, events: &mut Vec<EventDraft>) {
+    fn diff_takeovers(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         for plan in core.state().plans() {
             for (volume, takeover) in &plan.takeovers {
                 let key = (plan.app.clone(), volume.clone());
                 if self.takeovers.get(&key) != Some(&takeover.number)
-                    && let Some(event) =
-                        takeover_event(&core.view(), &plan.app, (volume, takeover), wall)
+                    && let Some(event) = takeover_event(&core.view(), &plan.app, (volume, takeover))
                 {
                     self.takeovers.insert(key, takeover.number);
                     events.extend((plan.coordinator == *core.me()).then_some(event));

@@ -38,6 +38,7 @@ fn failed_over() -> Cluster {
         number: 1,
         host: host(2),
         from: host(1),
+        was_down: true,
         copied: MIDNIGHT,
         at: MIDNIGHT,
         sequence: 1,

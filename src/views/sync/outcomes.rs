@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format_age;
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::missing::has_given_up;
 use muster_logic::volumes::shares::{fails_over, time_until_fenced};
 use muster_logic::volumes::standby::damage::is_waived;
@@ -12,10 +13,8 @@ use muster_logic::volumes::standby::sync::{
 };
 use muster_logic::volumes::standby::sync_gaps::was_stopped;
 use muster_logic::volumes::standby::{Group, groups};
-use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, WallSeconds, database_name};
+use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, database_name};
 
-/// Seconds for which a report of a takeover waits for the check of the logs. Alerts and events are only sent once.
-const CHECK_SECONDS_MAX: u64 = 120;
 const UNSURE: &str = "its log was replayed, but commits no longer waited for it in the end";
 const NOT_CHECKED: &str = "its log has not been checked yet";
 
@@ -25,6 +24,7 @@ pub struct Outcomes {
     databases: BTreeMap<String, Recovery>,
     /// The volumes that started on a copy from which files were missing.
     incomplete: BTreeSet<String>,
+    is_pending: bool,
 }
 
 impl Outcomes {
@@ -38,6 +38,7 @@ impl Outcomes {
         for (volume, takeover) in takeovers {
             let known = recoveries(view, volume, takeover);
             all.databases.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
+            all.is_pending |= awaits_takeover(view, volume, &takeover.host).is_some();
             all.incomplete.extend(is_waived(view, volume, takeover).then(|| volume.clone()));
         }
         all
@@ -51,10 +52,10 @@ impl Outcomes {
         self
     }
 
-    /// Returns true if the report of a takeover should wait for the new host.
-    pub fn is_awaited(&self, takeover: &Takeover, now: WallSeconds) -> bool {
-        self.databases.values().any(|recovery| *recovery == Recovery::Pending)
-            && now.0.saturating_sub(takeover.at.0) < CHECK_SECONDS_MAX
+    /// Returns true until the new hosts have completed the takeovers. Alerts and events are only sent once, so they
+    /// wait for the result.
+    pub fn is_pending(&self) -> bool {
+        self.is_pending
     }
 
     /// Describes the losses if there are databases or missing files. The copy was `age` seconds old.

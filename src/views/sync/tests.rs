@@ -241,6 +241,13 @@ fn take_over(cluster: &mut Cluster, in_sync: &[&str]) -> Takeover {
     takeover
 }
 
+fn complete(cluster: &mut Cluster) {
+    let mut report =
+        cluster.look(|view| view.state.standbys_of(&host(2)).cloned()).unwrap_or_default();
+    report.done.insert("shop_data".to_owned(), 1);
+    cluster.report_standbys(2, &report);
+}
+
 fn replay(cluster: &mut Cluster, number: u64, problem: Option<&str>) {
     let mut report = HostStandbys::default();
     report.done.insert("shop_data".to_owned(), 1);
@@ -269,8 +276,7 @@ fn failover_reports_every_commit_only_after_a_complete_recovery() {
     let mut cluster = cluster("/data", SYNC);
     session(&mut cluster, 1, 1);
     take_over(&mut cluster, &[DB]);
-    assert_eq!(losses(&cluster, 131), None, "the alert waits for the result");
-    assert_eq!(losses(&cluster, 250), may_have_lost("its log has not been checked yet"));
+    assert_eq!(losses(&cluster, 3_000), None, "a blocked failover is reported as done");
     replay(&mut cluster, 0, None);
     assert_eq!(losses(&cluster, 131), may_have_lost("the copy had no log"));
     replay(&mut cluster, 1, Some("a segment is missing"));
@@ -281,9 +287,27 @@ fn failover_reports_every_commit_only_after_a_complete_recovery() {
 }
 
 #[test]
+fn each_failover_has_its_own_alert_and_so_has_one_that_stalls() {
+    let mut cluster = cluster("/data", SYNC);
+    let subjects = |cluster: &Cluster, seconds: u64| {
+        let now = WallSeconds(NOW.0 + seconds);
+        let all = cluster.look(|view| {
+            [standbys::failovers(view, now), standbys::stalled_failovers(view, now)].concat()
+        });
+        Vec::from_iter(all.into_iter().map(|(subject, _)| subject))
+    };
+    take_over(&mut cluster, &[]);
+    assert_eq!(subjects(&cluster, 60), [""; 0]);
+    assert_eq!(subjects(&cluster, 61), ["shop.stalled"]);
+    complete(&mut cluster);
+    assert_eq!(subjects(&cluster, 61), [format!("shop.failover@{}", NOW.0)]);
+}
+
+#[test]
 fn failover_alert_names_every_host_and_all_old_data() {
     let mut cluster = cluster("/data", SYNC);
     let other = Takeover { host: host(3), ..take_over(&mut cluster, &[]) };
+    complete(&mut cluster);
     let mut plan = cluster.current();
     plan.takeovers.insert("shop_more".to_owned(), other);
     cluster.planned_by(1, plan);
@@ -297,6 +321,8 @@ fn failover_alert_names_every_host_and_all_old_data() {
 fn failover_of_a_copy_that_was_behind_says_why() {
     let mut cluster = cluster("/data", SYNC);
     take_over(&mut cluster, &[]);
+    assert_eq!(losses(&cluster, 131), None, "the new host has not completed it");
+    complete(&mut cluster);
     assert_eq!(losses(&cluster, 131).as_deref(), Some(", losing the last 30 s"));
     replay(&mut cluster, 1, None);
     let unsure = "its log was replayed, but commits no longer waited for it in the end";
@@ -331,6 +357,7 @@ fn promotion_promises_nothing_while_the_old_host_may_commit() {
     });
     assert_eq!(promised, BTreeSet::new());
     take_over(&mut cluster, &[]);
+    complete(&mut cluster);
     assert_eq!(losses(&cluster, 131), may_have_lost("`name1` was not known to be off"));
 }
 

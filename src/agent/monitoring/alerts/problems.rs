@@ -15,6 +15,7 @@ use muster_model::{
 };
 use muster_views as views;
 use muster_views::format_age;
+use muster_views::standbys::{failovers, stalled_failovers};
 
 /// Maximum length of a message in characters; Docker errors can be long.
 const MESSAGE_MAX: usize = 300;
@@ -58,11 +59,8 @@ pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         let message = format!("on host `{host}`, {}", missing::describe(name, reason));
         alert(AlertKind::DiskFull, &format!("{host}/{name}"), &message)
     }));
-    all.extend(
-        views::standbys::failovers(&view, wall)
-            .iter()
-            .map(|(app, message)| alert(AlertKind::HostDown, &format!("{app}.failover"), message)),
-    );
+    let failovers = [failovers(&view, wall), stalled_failovers(&view, wall)].concat();
+    all.extend(failovers.iter().map(|(subject, text)| alert(AlertKind::HostDown, subject, text)));
     all.extend(overdue(&core.view(), wall).iter().map(|overdue| {
         alert(AlertKind::BackupFailing, &format!("{}.standby", overdue.volume), &describe(overdue))
     }));

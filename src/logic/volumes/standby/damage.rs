@@ -2,8 +2,10 @@
 
 use crate::host::operation::Failure;
 use crate::view::ClusterView;
+use crate::volumes::aside::{Reason, SetAsideVolume};
+use crate::volumes::handover::awaits_takeover;
 use crate::volumes::missing::forget_command;
-use muster_model::Takeover;
+use muster_model::{Liveness, Takeover};
 
 /// What is wrong with the copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,7 +17,7 @@ pub enum Damage {
     #[error("its standby copy has lost {0} of its files")]
     Lost(u64),
     /// Somebody has edited, renamed or added files.
-    #[error("files in its standby copy have been changed")]
+    #[error("files in its standby copy have changed in name, size or time")]
     Changed,
     /// The disk has an earlier state of the copy than the one that the plan has chosen.
     #[error("its standby copy has been rolled back")]
@@ -39,15 +41,30 @@ impl Damage {
         }
     }
 
-    /// Returns the failure of the volume's takeover.
-    pub fn failure(&self, volume: &str) -> Failure {
-        let command = forget_command(volume);
-        format!(
-            "`{volume}` cannot fail over: {self}; bring back the disk or the files, or continue \
-             with what is left: `{command}`"
-        )
-        .into()
+    /// Returns the failure of the volume's takeover by this host.
+    pub fn failure(&self, view: &ClusterView<'_>, volume: &str) -> Failure {
+        let remedy = match returned_original(view, volume) {
+            Some((host, name)) => {
+                format!("`{host}` is back with the original, so run `muster volume recover {name}`")
+            }
+            None => format!(
+                "bring back the files or the old host, or continue with what is left: `{}`",
+                forget_command(volume)
+            ),
+        };
+        format!("`{volume}` cannot fail over: {self}; {remedy}").into()
     }
+}
+
+/// Returns the old host of a pending takeover and its local copy of the volume, if that host is back.
+fn returned_original(view: &ClusterView<'_>, volume: &str) -> Option<(String, String)> {
+    let takeover =
+        view.plans.get(awaits_takeover(view, volume, view.me)?)?.takeovers.get(volume)?;
+    let (original, at) = (volume.to_owned(), takeover.at);
+    let name = SetAsideVolume { original, reason: Reason::Superseded, at }.name();
+    let is_back =
+        view.liveness(&takeover.from) == Liveness::Alive && view.has_volume(&takeover.from, &name);
+    is_back.then(|| (view.host_name(&takeover.from), name))
 }
 
 /// Returns true if a user has accepted the damage to a volume's copy or a database's log for this takeover.

@@ -96,6 +96,9 @@ pub fn states(
             if copy.is_some_and(|copy| in_sync(view, &standby, copy).contains(&name)) {
                 return Some(SyncState::InSync(standby));
             }
+            if let Some(reason) = failure(view, &standby, (host, session.id)) {
+                return Some(SyncState::Behind(describe_failure(view, &standby, reason)));
+            }
             // Another attempt does not make a failure go away.
             if session.stage == SyncStage::Waiting || !report.notes.contains_key(&name) {
                 return Some(SyncState::CatchingUp(standby));
@@ -214,7 +217,7 @@ pub(crate) fn obstacle(
     }
     let standby = view.host_name(&session.standby);
     if let Some(reason) = failure(view, &session.standby, (view.me, session.id)) {
-        let reason = format!("`{standby}` cannot receive its log: {reason}");
+        let reason = describe_failure(view, &session.standby, reason);
         let key = (view.me.clone(), session.id);
         let is_planned =
             report(view, &session.standby).is_some_and(|it| it.restarts.contains(&key));
@@ -280,6 +283,10 @@ pub fn failure<'a>(
 ) -> Option<&'a String> {
     let mut all = report(view, standby)?.failures.iter();
     all.find(|(host, id, _)| (host, *id) == session).map(|(.., reason)| reason)
+}
+
+fn describe_failure(view: &ClusterView<'_>, standby: &HostId, reason: &str) -> String {
+    format!("`{}` cannot receive its log: {reason}", view.host_name(standby))
 }
 
 /// Returns the long-running services that write to a group with `sync`.

@@ -289,7 +289,7 @@ pub fn continues<'n>(
         let (copy, info) = copies
             .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
             .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
-            .ok_or_else(|| Damage::Missing.failure(name))?;
+            .ok_or_else(|| Damage::Missing.failure(view, name))?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
             .flat_map(|planned| planned.data_specs());

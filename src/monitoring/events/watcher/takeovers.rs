@@ -3,25 +3,24 @@
 use super::EventDraft;
 use muster_api::ClusterEventKind;
 use muster_logic::view::ClusterView;
-use muster_model::{AppName, Liveness, Takeover, WallSeconds};
+use muster_model::{AppName, Liveness, Takeover};
 use muster_views::format_age;
 use muster_views::sync::outcomes::Outcomes;
 
-/// Returns `None` until the new host has checked the logs of the databases.
+/// Returns `None` until the new host has completed the takeover.
 pub(super) fn takeover_event(
     view: &ClusterView<'_>,
     app: &AppName,
     (volume, takeover): (&String, &Takeover),
-    now: WallSeconds,
 ) -> Option<EventDraft> {
     let outcomes = Outcomes::of(view, app, [(volume, takeover)]).only(app);
-    if outcomes.is_awaited(takeover, now) {
+    if outcomes.is_pending() {
         return None;
     }
     let [host, from] = [&takeover.host, &takeover.from].map(|host| view.host_name(host));
     let seconds = takeover.at.0.saturating_sub(takeover.copied.0);
     let cause = match view.liveness(&takeover.from) {
-        Liveness::Alive => format!("the data on `{from}` is missing"),
+        Liveness::Alive if !takeover.was_down => format!("the data on `{from}` is missing"),
         _ => format!("`{from}` went down"),
     };
     let message = match outcomes.describe(seconds) {

@@ -24,11 +24,34 @@ fn copy_that_lost_a_file_does_not_take_over() {
         |text: &str| wait_for(text, LONG_TIMEOUT, || app.reason("h2").contains(text));
     await_reason("has lost 1 of its files");
     sh(cluster, "h2", &format!("cd {COPIED} && touch stray")).success();
-    await_reason("have been changed");
+    await_reason("have changed in name");
     assert!(cluster.containers("h2", "notes").is_empty());
 
     sh(cluster, "h2", &format!("mv pool/two {COPIED}/ && rm {COPIED}/stray")).success();
     app.assert_runs("h2", "one two");
+}
+
+#[test]
+fn original_can_be_recovered_while_its_damaged_copy_blocks_the_failover() {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    let app = protect(cluster, "1h");
+    app.write("h1", "three");
+    cluster.control(&["kill", "h1"]);
+    sh(cluster, "h2", &format!("truncate -s 0 {COPIED}/two")).success();
+    cluster.await_alive("h2", 1);
+    await_output(cluster, "h2", "MUSTER volume failover -y --detach notes && echo done", "done");
+    cluster.boot("h1");
+    let mut command = None;
+    wait_for("`ps` names the original", LONG_TIMEOUT, || {
+        let reason = app.reason("h2");
+        let found = reason.split('`').find_map(|it| it.strip_prefix("muster volume recover"));
+        command = found.map(|name| format!("MUSTER volume recover --yes{name}"));
+        command.is_some()
+    });
+    assert!(cluster.containers("h2", "notes").is_empty());
+
+    sh(cluster, "h2", &command.expect("it was awaited")).success();
+    app.assert_runs("h2", "one three two");
 }
 
 #[test]
