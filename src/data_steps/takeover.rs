@@ -9,7 +9,6 @@ use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
-use muster_logic::volumes::missing::forget_command;
 use muster_logic::volumes::standby::damage::Damage;
 use muster_logic::volumes::standby::work::awaited_by;
 use muster_logic::volumes::{last_run, moves};
@@ -75,42 +74,52 @@ pub async fn complete_for(host: &impl Host, container: &str) -> Result<(), Failu
     Ok(())
 }
 
-/// Ends the pending takeover of a volume whose content the caller is about to replace, however damaged its copy is.
-/// No container may start on the volume until then.
+/// Ends the pending takeovers of volumes whose content the caller is about to replace, however damaged their copy is.
+/// No container may start on them until then.
 ///
 /// # Errors
 ///
 /// Like [`complete`]. Changes nothing if the damage of another volume blocks the same takeover.
-pub async fn complete_for_recovery(host: &impl Host, volume: &str) -> Result<(), Failure> {
-    let name = volume.to_owned();
+pub async fn complete_for_recovery(
+    host: &impl Host,
+    volumes: &BTreeSet<String>,
+) -> Result<(), Failure> {
+    let names = volumes.clone();
     let describe = move |core: &Core| {
         let view = core.view();
-        let app = awaits_takeover(&view, &name, view.me)?;
-        let (key, spec) = last_run(&view, app)?.data_spec(&name)?;
-        Some(request(app.as_str(), key, spec.clone()))
+        Vec::from_iter(names.iter().filter_map(|name| {
+            let app = awaits_takeover(&view, name, view.me)?;
+            let (key, spec) = last_run(&view, app)?.data_spec(name)?;
+            Some(request(app.as_str(), key, spec.clone()))
+        }))
     };
-    let Some(created) = host.query(describe).await? else { return Ok(()) };
+    let requests = host.query(describe).await?;
     let has = |promotion: &StandbyPromotion, name: &str| {
         promotion.volumes.values().any(|spec| spec.name == name)
     };
-    let find = |all: Vec<(AppName, _)>| all.into_iter().find(|(_, it)| has(it, volume));
-    let mut blocked = damage::blocked(host).await?;
-    let own = blocked.remove(volume);
-    if let Some((_, promotion)) = find(damage::promotions(host).await?)
-        && let Some((other, found)) = blocked.into_iter().find(|(other, _)| has(&promotion, other))
+    let own = |mut all: Vec<(AppName, StandbyPromotion)>| {
+        all.retain(|(_, promotion)| volumes.iter().any(|name| has(promotion, name)));
+        all
+    };
+    let (blocked, others): (Vec<_>, Vec<_>) =
+        damage::blocked(host).await?.into_iter().partition(|(name, _)| volumes.contains(name));
+    let promotions = own(damage::promotions(host).await?);
+    if let Some((other, found)) =
+        others.iter().find(|(other, _)| promotions.iter().any(|(_, it)| has(it, other)))
     {
-        let command = forget_command(&other);
-        let reason = found.damage;
-        return Err(format!("`{other}` cannot fail over: {reason}; run `{command}` first").into());
+        return Err(failure(host, other, found.damage.clone()).await);
     }
-    if let Some(own) = own {
-        damage::give_up(host, volume, &own).await?;
+    for (volume, found) in &blocked {
+        damage::give_up(host, volume, found).await?;
     }
-    if let Some((app, promotion)) = find(damage::promotions(host).await?) {
+    for (app, promotion) in own(damage::promotions(host).await?) {
         complete(host, &app, &promotion).await?;
     }
     // Nothing may be left of the copy.
-    host.create(&created).await
+    for volume in &requests {
+        host.create(volume).await?;
+    }
+    Ok(())
 }
 
 async fn install(

@@ -10,10 +10,20 @@ use std::time::Duration;
 
 use super::core::Now;
 use crate::membership::coordinator::weight;
-use muster_model::{Alert, Channel, HostFacts, HostId, Liveness, Moment, OpenAlert, WallSeconds};
+use muster_model::{
+    Alert, AppName, Channel, HostFacts, HostId, Liveness, Moment, OpenAlert, WallSeconds,
+};
 
 /// A problem that returns within this time counts as the same one, such as a replica that runs briefly between crashes.
 const DEDUP_WINDOW: Duration = Duration::from_secs(30);
+
+/// Part of the subject of an alert about a failover.
+const FAILOVER: &str = ".failover@";
+
+/// Returns the subject of the alert about a failover. It has the time, so that each failover gets an alert of its own.
+pub fn failover_subject(app: &AppName, at: WallSeconds) -> String {
+    format!("{app}{FAILOVER}{}", at.0)
+}
 
 /// Open alerts by id.
 pub type OpenAlerts = BTreeMap<String, OpenAlert>;
@@ -88,9 +98,12 @@ impl Tracker {
         let after = Duration::from_secs(channel.after_seconds);
         let notice = |(id, seen): (&String, &TrackedAlert)| {
             let known = open.get(id);
+            // A failover is not transient, and the next one would replace its report.
+            let is_due =
+                seen.alert.subject.contains(FAILOVER) || now.since(seen.first_seen.moment) >= after;
             let since = known.map_or(seen.first_seen.wall, |known| known.since);
             match (known.filter(|known| known.channels.contains(name)), seen.absent_since) {
-                (None, None) if now.since(seen.first_seen.moment) >= after => {
+                (None, None) if is_due => {
                     Some(Notice { alert: seen.alert.clone(), since, is_resolved: false })
                 }
                 (Some(sent), Some(at)) if now.since(at) >= after.min(DEDUP_WINDOW) => {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::format_age;
 use crate::sync::outcomes::Outcomes;
 use muster_api::ReplicaView;
+use muster_logic::alerts::failover_subject;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
 use muster_logic::volumes::handover::awaits_takeover;
@@ -48,7 +49,6 @@ pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(Stri
 }
 
 /// Returns the subject and message of an alert for the recent takeovers of each app: what was lost, and where that is.
-/// The subject has the time, so that a second failover gets an alert of its own.
 pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |plan: &&Plan| {
         let all = plan.takeovers.iter().filter(|(_, takeover)| {
@@ -77,7 +77,7 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, Stri
             "app `{app}` failed over from `{from}` to `{to}`{loss}; once the old data is back, \
              `{from}` {keeps} it as `{old}`"
         );
-        Some((format!("{app}.failover@{}", takeover.at.0), message))
+        Some((failover_subject(&app, takeover.at), message))
     };
     view.plans.values().filter_map(describe).collect()
 }

@@ -1,7 +1,7 @@
 //! Puts data that was set aside back into its volume, on whichever host has the volume now. The replaced data is set
-//! aside in turn.
+//! aside in turn. While a takeover is blocked, the originals of all its volumes are put back together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,12 +18,11 @@ use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, Volume
 use muster_data_steps::takeover;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
-use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{APP, split};
-use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::moves::is_changing_hosts;
+use muster_logic::volumes::standby::damage::PendingSet;
 use muster_logic::volumes::uses::local_uses;
-use muster_model::{AppName, HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::folders::Folders;
 use muster_storage::start_gate::await_release;
@@ -34,6 +33,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait for another operation on the volume.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The lock and the folder of a volume whose content is replaced.
+type Target<'c> = (CopyGuard<'c>, PathBuf);
+
 impl Agent {
     /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
     pub(super) async fn handle_recover(
@@ -43,7 +45,10 @@ impl Agent {
     ) -> Result<Option<VolumePromoted>, ApiError> {
         let Some((original, _)) = split(&request.volume) else { return Ok(None) };
         let original = original.to_owned();
-        let pending = cluster.core.query(move |core| pending_target(&core.view(), &original));
+        let pending = cluster.core.query(move |core| {
+            let set = PendingSet::of(&core.view(), &original)?;
+            Some((core.view().host_name(&set.to), set))
+        });
         let (pending, now) = (pending.await?, cluster.core.now().wall);
         let found = prepare(&self.volumes().await?, request, pending.as_ref(), now)?;
         let Some(found) = found.as_ref().filter(|_| !request.dry_run) else { return Ok(found) };
@@ -67,18 +72,17 @@ impl Agent {
     }
 }
 
-/// Returns the host and the app of a volume's pending takeover. That host does not list the volume yet.
-fn pending_target(view: &ClusterView<'_>, volume: &str) -> Option<(String, AppName)> {
-    view.hosts
-        .keys()
-        .find_map(|host| Some((view.host_name(host), awaits_takeover(view, volume, host)?.clone())))
+/// Returns the local copies that are put back with the copy `name`, by their volumes.
+fn parts(name: &str, original: &str, pending: Option<&PendingSet>) -> BTreeMap<String, String> {
+    let set = pending.filter(|set| set.originals.values().any(|copy| copy == name));
+    set.map_or_else(|| [(original.to_owned(), name.to_owned())].into(), |set| set.originals.clone())
 }
 
 /// Finds the data and the volume that it belongs to. In the result, `from` has the data and `host` has the volume.
 fn prepare(
     all: &ClusterVolumes,
     request: &PromoteVolume,
-    pending: Option<&(String, AppName)>,
+    pending: Option<&(String, PendingSet)>,
     now: WallSeconds,
 ) -> Result<Option<VolumePromoted>, ApiError> {
     let name = &request.volume;
@@ -118,7 +122,7 @@ fn prepare(
     let target = targets
         .first()
         .and_then(|(host, view)| Some((*host, view.apps.first().or(view.volume.app.as_ref())?)));
-    let target = pending.map(|(host, app)| (host, app)).or(target);
+    let target = pending.map(|(host, set)| (host, &set.app)).or(target);
     let (host, app) = target.ok_or_else(|| {
         ApiError::user(format!("no app uses volume `{original}` on a reachable host"))
             .hint("start its app with `muster up` first")
@@ -126,7 +130,7 @@ fn prepare(
     Ok(Some(VolumePromoted {
         app: app.clone(),
         volume: name.clone(),
-        volumes: [original.to_owned()].into(),
+        volumes: parts(name, original, pending.map(|(_, set)| set)).into_keys().collect(),
         host: host.clone(),
         from: from.clone(),
         copied: at.0,
@@ -160,7 +164,10 @@ impl Cluster {
             None if from == self.host => None,
             None => return Err(ApiError::cluster(format!("host `{from}` is not a known member"))),
         };
-        let result = self.put_back(name, original, remote).await;
+        let volume = original.to_owned();
+        let pending = self.core.query(move |core| PendingSet::of(&core.view(), &volume)).await?;
+        let all = parts(name, original, pending.as_ref());
+        let result = self.put_back(&all, pending.is_some(), remote).await;
         self.observer.observe().await;
         result.map_err(|failure| ApiError::cluster(failure.reason))?;
         if !users.is_empty() {
@@ -169,39 +176,55 @@ impl Cluster {
         Ok(())
     }
 
+    /// Puts local copies back, by their volumes. With `is_pending`, the volumes still await their takeover.
     async fn put_back(
         &self,
-        name: &str,
-        original: &str,
+        parts: &BTreeMap<String, String>,
+        is_pending: bool,
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
         let (storage, now) = (&self.storage, self.core.now().wall);
-        // The step that has set the data aside may still hold its lock.
-        let _aside = self.mover.lock(name, LOCK_TIMEOUT).await?;
-        let volume = original.to_owned();
-        let is_pending =
-            move |core: &Core| awaits_takeover(&core.view(), &volume, core.me()).is_some();
-        let target = match self.core.query(is_pending).await.map_err(|error| error.message)? {
-            true => None,
-            false => Some(self.lock_target(original).await?),
-        };
+        let (mut guards, mut targets) = (Vec::new(), BTreeMap::new());
+        for (volume, name) in parts {
+            // The step that has set the data aside may still hold its lock.
+            guards.push(self.mover.lock(name, LOCK_TIMEOUT).await?);
+            if !is_pending {
+                targets.insert(volume.as_str(), self.lock_target(volume).await?);
+            }
+        }
+        let mut folders = BTreeMap::new();
         let Some(host) = remote else {
-            await_release(storage, name, Duration::ZERO).await?;
-            self.swap(original, find(storage, name).await?.folder, target).await?;
-            return storage.remove_volume(name).await.map_err(Failure::from);
+            for (volume, name) in parts {
+                await_release(storage, name, Duration::ZERO).await?;
+                folders.insert(volume.as_str(), find(storage, name).await?.folder);
+            }
+            self.swap(folders, targets).await?;
+            return self.remove_volumes(parts.values()).await;
         };
-        let (copy, folder) = aside::create(storage, original, Reason::Incomplete, now).await?;
+        let mut staged = Vec::new();
         let result = async {
-            self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
-            self.swap(original, folder, target).await
+            for (volume, name) in parts {
+                let (copy, folder) =
+                    aside::create(storage, volume, Reason::Incomplete, now).await?;
+                staged.push(copy);
+                self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
+                folders.insert(volume.as_str(), folder);
+            }
+            self.swap(folders, targets).await
         };
         let result = result.await;
-        storage.remove_volume(&copy).await?;
-        result
+        self.remove_volumes(staged.iter()).await.and(result)
     }
 
-    /// Locks a volume whose content can be replaced, and returns its folder.
-    async fn lock_target(&self, volume: &str) -> Result<(CopyGuard<'_>, PathBuf), Failure> {
+    async fn remove_volumes(&self, names: impl Iterator<Item = &String>) -> Result<(), Failure> {
+        for name in names {
+            self.storage.remove_volume(name).await?;
+        }
+        Ok(())
+    }
+
+    /// Locks a volume whose content can be replaced.
+    async fn lock_target(&self, volume: &str) -> Result<Target<'_>, Failure> {
         let guard = self.mover.lock(volume, LOCK_TIMEOUT).await?;
         check_disk(&self.storage, volume).await?;
         let current = find(&self.storage, volume).await?;
@@ -211,43 +234,47 @@ impl Cluster {
         Ok((guard, current.folder))
     }
 
-    /// Makes a folder the content of a volume while its services are stopped. After a crash, the volume has either its
-    /// old or its new content, and the other content is set aside. `target` is `None` while the volume awaits a takeover,
-    /// which is completed first.
-    async fn swap(
-        &self,
-        volume: &str,
-        new: PathBuf,
-        target: Option<(CopyGuard<'_>, PathBuf)>,
+    /// Makes folders the content of their volumes while the services are stopped. `targets` is empty while the volumes
+    /// await a takeover, which is completed first.
+    async fn swap<'c>(
+        &'c self,
+        folders: BTreeMap<&'c str, PathBuf>,
+        mut targets: BTreeMap<&'c str, Target<'c>>,
     ) -> Result<(), Failure> {
-        let (storage, now) = (&self.storage, self.core.now().wall);
+        let volumes = Vec::from_iter(folders.keys().copied());
+        let names = BTreeSet::from_iter(volumes.iter().map(|name| (*name).to_owned()));
+        let frozen = names.iter().map(|name| (name.clone(), Freeze::Everyone)).collect();
         let swap = async {
-            let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
-            let take_over = async {
-                takeover::complete_for_recovery(&self.local_host(), volume).await?;
-                self.lock_target(volume).await
-            };
-            let (_guard, current) = match target {
-                Some(target) => target,
-                None => take_over.await.map_err(|failure| failure.reason)?,
-            };
-            let name = volume.to_owned();
-            let is_moving =
-                self.core.query(move |core| is_changing_hosts(&core.view(), &name)).await;
-            if is_moving.map_err(|error| error.message)? {
-                return Err(format!("volume `{volume}` is moving between hosts"));
+            let _blocked = self.mover.starts.block_when_released(&self.storage, &volumes).await?;
+            if targets.is_empty() {
+                takeover::complete_for_recovery(&self.local_host(), &names).await?;
+                for volume in &volumes {
+                    targets.insert(volume, self.lock_target(volume).await?);
+                }
             }
-            let created = aside::create(storage, volume, Reason::Replaced, now).await;
-            let (_, spare) = created.map_err(|failure| failure.reason)?;
-            let new = content(volume, new).await.map_err(|failure| failure.reason)?;
-            rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;
-            let exchange = move |folders: &Folders, _: &str| folders.exchange(&spare, &current);
-            let exchanged = storage.on_folder(volume, exchange).await;
-            exchanged.map_err(|error| format!("cannot replace {}", error.sentence()))?;
-            storage.adopt(volume).await.map_err(|error| error.sentence())
+            for (volume, (_, current)) in &targets {
+                self.replace(volume, folders[volume].clone(), current.clone()).await?;
+            }
+            Ok(())
         };
-        let frozen = BTreeMap::from([(volume.to_owned(), Freeze::Everyone)]);
+        let swap = async { swap.await.map_err(|failure: Failure| failure.reason) };
         self.while_frozen(frozen, swap).await.map_err(Failure::from)
+    }
+
+    /// Replaces the content of a stopped volume. After a crash, the volume has either its old or its new content, and
+    /// the other content is set aside.
+    async fn replace(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
+        let (storage, now, name) = (&self.storage, self.core.now().wall, volume.to_owned());
+        let is_moving = self.core.query(move |core| is_changing_hosts(&core.view(), &name)).await;
+        if is_moving.map_err(|error| error.message)? {
+            return Err(format!("volume `{volume}` is moving between hosts").into());
+        }
+        let (_, spare) = aside::create(storage, volume, Reason::Replaced, now).await?;
+        rename(content(volume, new).await?, spare.clone()).await?;
+        let exchange = move |folders: &Folders, _: &str| folders.exchange(&spare, &current);
+        let exchanged = storage.on_folder(volume, exchange).await;
+        exchanged.map_err(|error| format!("cannot replace {}", error.sentence()))?;
+        Ok(storage.adopt(volume).await.map_err(|error| error.sentence())?)
     }
 
     /// Waits until a container uses a volume again. Until then, other hosts may still see the old containers as

@@ -14,6 +14,7 @@ struct Case {
     unreachable: Range<u64>,
     /// When another host takes over.
     takeover: Option<u64>,
+    subject: String,
 }
 
 /// Checks when a channel with a delay of a minute gets the alert (`false`) and its resolution (`true`).
@@ -29,7 +30,7 @@ fn check(case: &Case, expected: &[(u64, bool)]) {
         let now = Now { moment: Moment(second * 1000), wall: WallSeconds(second) };
         let exists = case.problem.iter().any(|span| span.contains(&second));
         let message = format!("at {second}");
-        let alert = Alert { kind: AlertKind::HostDown, subject: "h2".to_owned(), message };
+        let alert = Alert { kind: AlertKind::HostDown, subject: case.subject.clone(), message };
         tracker.observe(now, exists.then_some(alert).into_iter().collect(), &open);
         if !case.unreachable.contains(&second) {
             let due = tracker.due(now.moment, "phone", &channel, &open);
@@ -53,6 +54,12 @@ fn persistent_problem_fires_and_resolves_once() {
 #[test]
 fn transient_problems_are_not_sent() {
     check(&during(&[(10, 60), (100, 150)]), &[]);
+}
+
+#[test]
+fn failover_is_sent_without_the_delay() {
+    let subject = failover_subject(&"shop".into(), WallSeconds(10));
+    check(&Case { subject, ..during(&[(10, 40)]) }, &[(10, false), (70, true)]);
 }
 
 #[test]

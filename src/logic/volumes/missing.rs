@@ -195,7 +195,7 @@ pub fn remedy(name: &str) -> String {
 }
 
 /// Returns the command that gives up data.
-pub fn forget_command(name: &str) -> String {
+pub(super) fn forget_command(name: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
     let word = match name.chars().all(is_plain) {
         true => name.to_owned(),

@@ -1,11 +1,13 @@
 //! Why a copy that a plan has chosen cannot take over without a user's consent.
 
+use std::collections::BTreeMap;
+
 use crate::host::operation::Failure;
 use crate::view::ClusterView;
 use crate::volumes::aside::{Reason, SetAsideVolume};
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::missing::forget_command;
-use muster_model::{Liveness, Takeover};
+use muster_model::{AppName, HostId, Liveness, Takeover};
 
 /// What is wrong with the copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,9 +43,11 @@ impl Damage {
         }
     }
 
-    /// Returns the failure of the volume's takeover by this host.
+    /// Returns why the services of a volume wait.
     pub fn failure(&self, view: &ClusterView<'_>, volume: &str) -> Failure {
-        let remedy = match returned_original(view, volume) {
+        let original = PendingSet::of(view, volume)
+            .and_then(|mut set| Some((view.host_name(&set.from), set.originals.remove(volume)?)));
+        let remedy = match original {
             Some((host, name)) => {
                 format!("`{host}` is back with the original, so run `muster volume recover {name}`")
             }
@@ -52,19 +56,44 @@ impl Damage {
                 forget_command(volume)
             ),
         };
-        format!("`{volume}` cannot fail over: {self}; {remedy}").into()
+        Failure::waiting(format!("`{volume}` cannot fail over: {self}; {remedy}"))
     }
 }
 
-/// Returns the old host of a pending takeover and its local copy of the volume, if that host is back.
-fn returned_original(view: &ClusterView<'_>, volume: &str) -> Option<(String, String)> {
-    let takeover =
-        view.plans.get(awaits_takeover(view, volume, view.me)?)?.takeovers.get(volume)?;
-    let (original, at) = (volume.to_owned(), takeover.at);
-    let name = SetAsideVolume { original, reason: Reason::Superseded, at }.name();
-    let is_back =
-        view.liveness(&takeover.from) == Liveness::Alive && view.has_volume(&takeover.from, &name);
-    is_back.then(|| (view.host_name(&takeover.from), name))
+/// Volumes whose takeover is not complete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingSet {
+    /// The app that has planned the takeover.
+    pub app: AppName,
+    /// The old host.
+    pub from: HostId,
+    /// The new host, which does not list the volumes yet.
+    pub to: HostId,
+    /// The local copy of each volume on the old host, if that host is back.
+    pub originals: BTreeMap<String, String>,
+}
+
+impl PendingSet {
+    /// Returns the set that a volume belongs to.
+    pub fn of(view: &ClusterView<'_>, volume: &str) -> Option<Self> {
+        let mut hosts = view.hosts.keys().copied();
+        let (to, app) =
+            hosts.find_map(|host| Some((host, awaits_takeover(view, volume, host)?)))?;
+        let takeovers = &view.plans.get(app)?.takeovers;
+        let Takeover { from, at, .. } = takeovers.get(volume)?;
+        let set = takeovers.iter().filter(|(name, other)| {
+            (&other.from, other.at) == (from, *at) && awaits_takeover(view, name, to).is_some()
+        });
+        let originals = set.filter_map(|(name, _)| {
+            let copy =
+                SetAsideVolume { original: name.clone(), reason: Reason::Superseded, at: *at }
+                    .name();
+            let is_back = view.liveness(from) == Liveness::Alive && view.has_volume(from, &copy);
+            is_back.then(|| (name.clone(), copy))
+        });
+        let originals = originals.collect();
+        Some(Self { app: app.clone(), from: from.clone(), to: to.clone(), originals })
+    }
 }
 
 /// Returns true if a user has accepted the damage to a volume's copy or a database's log for this takeover.

@@ -28,6 +28,15 @@ fn take_over_after(db: &Database, session: &Session, script: &str) {
     db.control(&["stop", &session.standby, "agent", "CONT"]);
 }
 
+/// Like [`take_over_after`], but restarts the standby's agent, so that no receiver notices before the takeover is planned.
+fn damage_unnoticed(db: &Database, (writer, standby): (&str, &str), script: &str) {
+    db.control(&["stop", standby, "agent", "STOP"]);
+    db.cut_power(writer);
+    db.control(&["stop", standby, "agent", "KILL"]);
+    db.run_on(standby, script);
+    db.start_agent(standby);
+}
+
 #[test]
 fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     let rules = "sync: true, every: 1h, failover: auto";
@@ -44,12 +53,7 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     wait_for("the receiver has seen the newest segment", LONG_TIMEOUT, || {
         db.exec(standby, &["test", "-e", &marker]).code == 0
     });
-    // Without a receiver, nothing notices the loss before the takeover is planned.
-    db.control(&["stop", standby, "agent", "STOP"]);
-    db.cut_power(&session.writer);
-    db.control(&["stop", standby, "agent", "KILL"]);
-    db.run_on(standby, &format!("mv {earlier} {newest} /srv"));
-    db.start_agent(standby);
+    damage_unnoticed(&db, (&session.writer, standby), &format!("mv {earlier} {newest} /srv"));
     let await_reason = |reason: &str| {
         wait_for(reason, LONG_TIMEOUT, || {
             db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
@@ -66,6 +70,32 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     wait_for("`ps` reports the loss", LONG_TIMEOUT, || {
         db.run_on(standby, "MUSTER ps --json").contains("and may have lost the last")
     });
+}
+
+#[test]
+fn recovery_completes_a_blocked_failover_with_all_originals() {
+    let rules = "sync: true, every: 1h, failover: auto";
+    let db = Database::start(Setup { rules, has_files: true, ..Setup::THREE_HOSTS });
+    let Session { writer, standby, .. } = &db.await_in_sync();
+    db.docker_exec(writer, "db", "touch /files/upload && sync -f /files");
+    db.await_commits();
+    let part = format!("{VOLUMES}/shop_data.standby/_data/shop_files");
+    damage_unnoticed(&db, (writer, standby), &format!("rm -r {RECEIVED}/* && touch {part}/stray"));
+    let ps = || db.shell(standby, &db.folder, "MUSTER ps --json").stdout;
+    wait_for("the failover is blocked", LONG_TIMEOUT, || ps().contains("cannot fail over"));
+    db.power_on(writer);
+    wait_for("the old host has both originals", LONG_TIMEOUT, || {
+        let list = db.volumes(standby);
+        ps().contains("volume recover") && list.contains("shop_files.old-")
+    });
+
+    db.run_on(
+        standby,
+        "MUSTER volume recover --yes $(MUSTER volume ls -q | grep -o 'shop_data.old-.*')",
+    );
+    assert_eq!(db.docker_exec(standby, "db", "ls /files"), "upload");
+    db.await_commits();
+    db.assert_nothing_lost();
 }
 
 #[test]
