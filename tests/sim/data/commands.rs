@@ -447,7 +447,9 @@ impl Model {
                 || !apps
                     .any(|app| last_run(&view, &app.name()).is_some_and(|last| mounts(last, name)))
         };
-        for name in self.setup.data().iter().filter(is_given_up).collect::<Vec<_>>() {
+        let given_up = Vec::from_iter(self.setup.data().iter().filter(is_given_up));
+        self.world.change(at, Event::Removed(id.clone())).then_some(())?;
+        for name in given_up {
             let others = (0..self.world.hosts.len()).filter(|other| *other != host);
             let copied: Vec<u32> =
                 others.flat_map(|other| self.world.contents.copied(other, name)).collect();
@@ -456,7 +458,6 @@ impl Model {
             confirmed.clear();
         }
         self.removed = Some(host);
-        self.world.event(at, Event::Removed(id.clone()));
         let hosts = self.responding(at);
         self.await_result("`host forget`", |model| {
             hosts.iter().all(|one| model.core(*one).state().is_removed(&id))

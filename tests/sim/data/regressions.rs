@@ -665,6 +665,12 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
         ],
     ),
     (
+        "a host with a full disk refuses to remove another one",
+        (Hosts::Auto(5), Shared::FolderOfOtherService),
+        8_300_088,
+        &[(3, PowerOffOwner, 1_500), (3, FillDisk(3), 200), (3, RemoveHost(0), 20_000)],
+    ),
+    (
         "a spare copy is chosen just as the first keeper returns",
         (Hosts::Auto(3), Shared::FolderOfOtherService),
         7_000_602,
