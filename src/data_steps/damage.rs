@@ -1,4 +1,4 @@
-//! Finds what keeps a copy from taking over, and lets a user accept the loss. The disk of a copy may only be late, and
+//! Detects damage that blocks a takeover, and lets a user accept the loss. The disk of a copy may only be late, and
 //! the failed host may still have what the copy lacks, so muster never accepts a loss by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +12,9 @@ use muster_logic::volumes::standby::damage::{Damage, is_waived};
 use muster_logic::volumes::standby::work::{incoming_takeover, work};
 use muster_model::{AppName, Failure, HostStandbys, Takeover};
 
-/// What this host knows about the takeovers that it has yet to complete.
+/// The incomplete takeovers of this host.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingTakeovers {
     pub(crate) report: HostStandbys,
     /// By volume.
     takeovers: BTreeMap<String, Takeover>,
@@ -22,7 +22,7 @@ pub(crate) struct Pending {
     pub(crate) waived: BTreeSet<String>,
 }
 
-impl Pending {
+impl PendingTakeovers {
     pub(crate) fn read(core: &Core) -> Self {
         let view = core.view();
         let planned = view.plans.values().flat_map(|plan| plan.takeovers.keys());
@@ -100,7 +100,7 @@ pub(crate) async fn failure(host: &impl Host, volume: &str, damage: Damage) -> F
     described.unwrap_or_else(|failure| failure)
 }
 
-/// A takeover of a volume that waits for a user.
+/// A takeover that needs a user's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
     /// Number of the takeover.
@@ -109,9 +109,9 @@ pub struct Blocked {
     pub damage: Damage,
 }
 
-/// Returns the takeovers that wait for a user, by volume.
+/// Returns the blocked takeovers, keyed by volume.
 pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Failure> {
-    let (pending, chosen) = (host.query(Pending::read).await?, promotions(host).await?);
+    let (pending, chosen) = (host.query(PendingTakeovers::read).await?, promotions(host).await?);
     let mut found =
         BTreeMap::from_iter(pending.takeovers.keys().map(|name| (name, Some(Damage::Missing))));
     for (name, copy) in pending.report.copies_and_fallbacks() {
@@ -149,7 +149,7 @@ pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Fail
 /// Lets a blocked takeover continue with what is left of one volume. The other volumes keep their copies. If the copy
 /// as a whole is unusable, ends the takeover without the data, and sets the remains aside.
 pub async fn give_up(host: &impl Host, volume: &str, blocked: &Blocked) -> Result<(), Failure> {
-    let Pending { report, takeovers, .. } = host.query(Pending::read).await?;
+    let PendingTakeovers { report, takeovers, .. } = host.query(PendingTakeovers::read).await?;
     let Some(takeover) = takeovers.get(volume).filter(|it| it.number == blocked.number) else {
         return Ok(());
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::damage::{Pending, failure};
+use crate::damage::{PendingTakeovers, failure};
 use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
@@ -50,7 +50,7 @@ async fn is_emptied(host: &impl Host, name: &str, fallback: &StandbyCopy) -> Res
     Ok(!host.lacks_disk(name).await?)
 }
 
-/// Returns how a volume or folder of a fallback differs from what it was at the move.
+/// Verifies a volume or folder of a fallback against the checksum taken during the move.
 pub(crate) async fn check(
     host: &impl Host,
     name: &str,
@@ -69,10 +69,10 @@ pub(crate) async fn check(
         }
         n_found = found.n_files.max(n_found);
     }
-    Ok(Some(Damage::of_files(expected.n_files, n_found)))
+    Ok(Some(Damage::from_file_counts(expected.n_files, n_found)))
 }
 
-/// Returns the volumes that may hold the old files. Both exist while a folder is being set aside or put back.
+/// Returns the local copy and the original, if they exist. Both do while the folder is being renamed.
 async fn places(
     host: &impl Host,
     name: &str,
@@ -92,7 +92,7 @@ pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    (fallback, pending): (&StandbyCopy, &Pending),
+    (fallback, pending): (&StandbyCopy, &PendingTakeovers),
 ) -> Result<(), Failure> {
     for name in promotion.volumes.values().map(|spec| &spec.name) {
         if let Some(damage) = pending.check_fallback(host, &promotion.copy, name).await? {

@@ -24,7 +24,7 @@ pub async fn orphaned_copy(host: &impl Host, name: &str) -> Result<(), Failure> 
     let copy = name.to_owned();
     let reason = host.query(move |core| orphan_reason(&core.view(), &copy)).await?;
     if let Some(stored) = host.stored_copy(name).await? {
-        // A log is worth adding to a damaged part too.
+        // Include damaged parts, because their logs are deleted with the copy.
         let parts = stored.present.iter().chain(stored.damage.keys()).cloned().collect();
         try_install_logs(host, name, &stored.state, &parts).await;
         let now = host.now().await;

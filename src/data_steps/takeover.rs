@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::damage::{self, Pending, failure};
+use crate::damage::{self, PendingTakeovers, failure};
 use crate::host::{Content, Host, Place, StoredCopy, request};
 use crate::{LOCK_TIMEOUT, fallback, retire};
 use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
@@ -34,7 +34,7 @@ pub async fn complete(
     let volumes = names.clone();
     let read = move |core: &Core| {
         let is_blocked = volumes.iter().any(|name| is_half_installed(&core.view(), name));
-        (Pending::read(core), is_blocked)
+        (PendingTakeovers::read(core), is_blocked)
     };
     let (pending, is_blocked) = host.query(read).await?;
     if names.iter().all(|name| pending.report.done.get(name) >= Some(&promotion.number)) {
@@ -61,7 +61,7 @@ pub async fn complete(
 /// # Errors
 ///
 /// Like [`complete`].
-pub async fn complete_for(host: &impl Host, container: &str) -> Result<(), Failure> {
+pub async fn complete_before_start(host: &impl Host, container: &str) -> Result<(), Failure> {
     let id = container.to_owned();
     let read = move |core: &Core| {
         let found = core.machine().seen().container(&id)?;
@@ -126,7 +126,7 @@ async fn install(
     host: &impl Host,
     app: &AppName,
     promotion: &StandbyPromotion,
-    pending: &Pending,
+    pending: &PendingTakeovers,
 ) -> Result<(), Failure> {
     let copy = &promotion.copy;
     let names = || promotion.volumes.values().map(|spec| &spec.name);

@@ -17,12 +17,12 @@ use muster_model::{
 /// A problem that returns within this time counts as the same one, such as a replica that runs briefly between crashes.
 const DEDUP_WINDOW: Duration = Duration::from_secs(30);
 
-/// Part of the subject of an alert about a failover.
-const FAILOVER: &str = ".failover@";
+/// Separates the app from the time in the subject of a failover alert.
+const FAILOVER_SEPARATOR: &str = ".failover@";
 
-/// Returns the subject of the alert about a failover. It has the time, so that each failover gets an alert of its own.
+/// Returns the subject of a failover alert. The time makes it unique for each failover.
 pub fn failover_subject(app: &AppName, at: WallSeconds) -> String {
-    format!("{app}{FAILOVER}{}", at.0)
+    format!("{app}{FAILOVER_SEPARATOR}{}", at.0)
 }
 
 /// Open alerts by id.
@@ -98,9 +98,9 @@ impl Tracker {
         let after = Duration::from_secs(channel.after_seconds);
         let notice = |(id, seen): (&String, &TrackedAlert)| {
             let known = open.get(id);
-            // A failover is not transient, and the next one would replace its report.
-            let is_due =
-                seen.alert.subject.contains(FAILOVER) || now.since(seen.first_seen.moment) >= after;
+            // Send failover alerts at once, or a second failover could replace the first during the delay.
+            let is_due = seen.alert.subject.contains(FAILOVER_SEPARATOR)
+                || now.since(seen.first_seen.moment) >= after;
             let since = known.map_or(seen.first_seen.wall, |known| known.since);
             match (known.filter(|known| known.channels.contains(name)), seen.absent_since) {
                 (None, None) if is_due => {

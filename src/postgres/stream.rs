@@ -10,8 +10,8 @@ use crate::wal::{parse_name, segment_name, segment_size};
 
 /// Free space that a stream leaves on a large disk. On a small disk, it leaves a tenth.
 const RESERVE_MAX: u64 = 2 << 30;
-/// Prefix of an empty file that is named after the newest segment which the stream has had.
-const REACHED: &str = "reached-";
+/// Prefix of the marker file that names the newest segment received so far.
+const MARKER_PREFIX: &str = "reached-";
 
 /// What is in the folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,18 +53,19 @@ pub fn survey(path: &Path) -> io::Result<Survey> {
 
 /// Records that a stream has reached a segment, so that its loss is noticed even after a restart.
 pub fn mark_reached(path: &Path, segment: &str) -> io::Result<()> {
-    let (folder, marker) = (Folder::open(path)?, format!("{REACHED}{segment}"));
+    let (folder, marker) = (Folder::open(path)?, format!("{MARKER_PREFIX}{segment}"));
     match fs::File::create_new(folder.path().join(&marker)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         created => drop(created?),
     }
-    let mut old = folder.names()?.into_iter().filter(|it| it.starts_with(REACHED) && *it < marker);
+    let mut old =
+        folder.names()?.into_iter().filter(|it| it.starts_with(MARKER_PREFIX) && *it < marker);
     old.try_for_each(|name| fs::remove_file(folder.path().join(name)))
 }
 
 /// Returns true if the files of a stream end before a segment that it has reached.
 pub(crate) fn has_lost_newest(names: &[String]) -> bool {
-    let reached = names.iter().filter_map(|name| name.strip_prefix(REACHED)).max();
+    let reached = names.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX)).max();
     names.iter().filter_map(|name| segment_name(name)).max() < reached
 }
 

@@ -189,7 +189,7 @@ impl CopyLocation {
             let Some(summary) = summary else { return Ok(all) };
             for volume in parts {
                 if let Some((expected, found)) = summary.mismatch(&this.part(&volume))? {
-                    all.insert(volume, Damage::of_files(expected.n_files, found.n_files));
+                    all.insert(volume, Damage::from_file_counts(expected.n_files, found.n_files));
                 }
             }
             Ok(all)

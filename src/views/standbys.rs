@@ -29,13 +29,13 @@ const RECENT_SECONDS: u64 = 24 * 3600;
 const ALERT_SECONDS: u64 = 3600;
 
 /// Seconds after which an incomplete takeover raises an alert.
-const STALL_SECONDS: u64 = 60;
+const STALL_THRESHOLD_SECONDS: u64 = 60;
 
 /// Returns the subject and message of an alert for each app whose takeover does not complete.
 pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |Plan { app, takeovers, .. }: &Plan| {
         let (_, takeover) = takeovers.iter().find(|(volume, takeover)| {
-            wall.0.saturating_sub(takeover.at.0) > STALL_SECONDS
+            wall.0.saturating_sub(takeover.at.0) > STALL_THRESHOLD_SECONDS
                 && awaits_takeover(view, volume, &takeover.host).is_some()
         })?;
         let [from, to] = [&takeover.from, &takeover.host].map(|host| view.host_name(host));

@@ -78,7 +78,7 @@ impl Executor {
             Operation::Pull { containers } => self.pull(containers, progress).await,
             Operation::Start { container, secrets } => {
                 self.docker_sockets.await_socket(&progress.core, container.clone()).await;
-                takeover::complete_for(&self.local_host(progress), &container).await?;
+                takeover::complete_before_start(&self.local_host(progress), &container).await?;
                 let needs =
                     check_restart(&progress.core, &self.storage, &*self.engine, &container).await?;
                 let _starting = self.mover.starts.begin(&Vec::from_iter(needs.into_keys())).await;

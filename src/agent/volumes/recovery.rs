@@ -72,7 +72,7 @@ impl Agent {
     }
 }
 
-/// Returns the local copies that are put back with the copy `name`, by their volumes.
+/// Returns the local copies to recover together with `name`, keyed by volume.
 fn parts(name: &str, original: &str, pending: Option<&PendingSet>) -> BTreeMap<String, String> {
     let set = pending.filter(|set| set.originals.values().any(|copy| copy == name));
     set.map_or_else(|| [(original.to_owned(), name.to_owned())].into(), |set| set.originals.clone())
@@ -176,7 +176,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Puts local copies back, by their volumes. With `is_pending`, the volumes still await their takeover.
+    /// Recovers local copies, keyed by volume. `is_pending` means that their takeover is not complete yet.
     async fn put_back(
         &self,
         parts: &BTreeMap<String, String>,
@@ -186,7 +186,7 @@ impl Cluster {
         let (storage, now) = (&self.storage, self.core.now().wall);
         let (mut guards, mut targets) = (Vec::new(), BTreeMap::new());
         for (volume, name) in parts {
-            // The step that has set the data aside may still hold its lock.
+            // The task that created this local copy may still hold its lock.
             guards.push(self.mover.lock(name, LOCK_TIMEOUT).await?);
             if !is_pending {
                 targets.insert(volume.as_str(), self.lock_target(volume).await?);
@@ -234,8 +234,8 @@ impl Cluster {
         Ok((guard, current.folder))
     }
 
-    /// Makes folders the content of their volumes while the services are stopped. `targets` is empty while the volumes
-    /// await a takeover, which is completed first.
+    /// Stops the services and swaps each folder into its volume. If `targets` is empty, first completes the pending
+    /// takeover of the volumes.
     async fn swap<'c>(
         &'c self,
         folders: BTreeMap<&'c str, PathBuf>,

@@ -141,7 +141,7 @@ fn current_host<'a>(
         Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
         None => {
             let current = pinned.map(|host| moved_to(view, name, host).unwrap_or(host));
-            // The new host of a takeover only lists the volume once that is complete.
+            // The new host does not list the volume until its takeover completes.
             let is_due = |host: &&HostId| awaits_takeover(view, name, host).is_some();
             current.filter(|it| has(it) || is_due(it)).or_else(|| moved_to(view, name, view.me))
         }

@@ -103,7 +103,7 @@ pub(crate) fn set_checksums(at: &Path, checksums: Vec<(RelativePath, Checksum)>)
     State { checksums, ..state }.save(at).map_err(error_context("write", at))
 }
 
-/// Changes a copy outside of an update, in a way that does not count as damage even after a crash.
+/// Modifies a copy between updates and refreshes its checksum. A crash in between leaves no checksum.
 ///
 /// # Errors
 ///

@@ -309,7 +309,7 @@ fn damaged_copy_is_incomplete_until_it_is_repaired() {
 }
 
 #[test]
-fn announced_change_of_a_copy_is_no_damage() {
+fn change_copy_keeps_the_checksum_valid() {
     let mut bench = Fixture::new();
     fs::write(bench.at("one"), "1").unwrap();
     bench.update();

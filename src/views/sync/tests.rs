@@ -287,7 +287,7 @@ fn failover_reports_every_commit_only_after_a_complete_recovery() {
 }
 
 #[test]
-fn each_failover_has_its_own_alert_and_so_has_one_that_stalls() {
+fn stalled_and_completed_failovers_raise_separate_alerts() {
     let mut cluster = cluster("/data", SYNC);
     let subjects = |cluster: &Cluster, seconds: u64| {
         let now = WallSeconds(NOW.0 + seconds);

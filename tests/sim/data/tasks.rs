@@ -53,7 +53,7 @@ impl World {
     /// Like [`Self::take_over_for`], for an existing container.
     pub(crate) fn take_over_for_container(&mut self, host: usize, id: OperationId, name: String) {
         self.spawn(host, format!("{id:?}"), async move |agent| {
-            let then = match takeover::complete_for(&agent, &name).await {
+            let then = match takeover::complete_before_start(&agent, &name).await {
                 Ok(()) => Continuation::Start(name),
                 Err(failure) => Continuation::Finish(Err(failure)),
             };

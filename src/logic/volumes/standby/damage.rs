@@ -1,4 +1,4 @@
-//! Why a copy that a plan has chosen cannot take over without a user's consent.
+//! Damage to a standby copy that blocks a planned takeover, and its remedies.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +35,8 @@ pub enum Damage {
 }
 
 impl Damage {
-    /// Describes a copy that differs from its checksum, by the number of files that it should have and has.
-    pub fn of_files(n_expected: u64, n_found: u64) -> Self {
+    /// Classifies a checksum mismatch by the expected and actual file counts.
+    pub fn from_file_counts(n_expected: u64, n_found: u64) -> Self {
         match n_expected.saturating_sub(n_found) {
             0 => Self::Changed,
             n_lost => Self::Lost(n_lost),

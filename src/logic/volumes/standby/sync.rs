@@ -128,7 +128,7 @@ pub fn in_sync(view: &ClusterView<'_>, host: &HostId, copy: &StandbyCopy) -> BTr
     intact.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the logs of a copy without which their server has not confirmed any commit.
+/// Returns the logs of a copy that should contain every confirmed commit.
 pub(super) fn trusted_logs<'c>(
     view: &ClusterView<'_>,
     copy: &'c StandbyCopy,

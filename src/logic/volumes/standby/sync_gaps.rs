@@ -1,8 +1,8 @@
 //! Blocks automatic failover while a database is between sessions.
 //!
 //! A move, an update or the restart of an agent ends a session without any fault, and the server confirms commits alone
-//! until the next session has a copy. If its host or disk fails in that gap, failover is manual. The same holds if
-//! the standby loses its log before the server's host has ended the session.
+//! until the next session has a copy. If its host or disk fails in that gap, failover is manual. It is also manual if
+//! the standby loses its log while the session is still open.
 //!
 //! A gap belongs to the data directory, so it survives a rename of the service, a move and `down`.
 

@@ -28,8 +28,8 @@ fn take_over_after(db: &Database, session: &Session, script: &str) {
     db.control(&["stop", &session.standby, "agent", "CONT"]);
 }
 
-/// Like [`take_over_after`], but restarts the standby's agent, so that no receiver notices before the takeover is planned.
-fn damage_unnoticed(db: &Database, (writer, standby): (&str, &str), script: &str) {
+/// Like [`take_over_after`], but restarts the standby's agent so that only the takeover detects the damage.
+fn damage_while_agent_is_down(db: &Database, (writer, standby): (&str, &str), script: &str) {
     db.control(&["stop", standby, "agent", "STOP"]);
     db.cut_power(writer);
     db.control(&["stop", standby, "agent", "KILL"]);
@@ -53,7 +53,11 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     wait_for("the receiver has seen the newest segment", LONG_TIMEOUT, || {
         db.exec(standby, &["test", "-e", &marker]).code == 0
     });
-    damage_unnoticed(&db, (&session.writer, standby), &format!("mv {earlier} {newest} /srv"));
+    damage_while_agent_is_down(
+        &db,
+        (&session.writer, standby),
+        &format!("mv {earlier} {newest} /srv"),
+    );
     let await_reason = |reason: &str| {
         wait_for(reason, LONG_TIMEOUT, || {
             db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
@@ -70,6 +74,7 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     wait_for("`ps` reports the loss", LONG_TIMEOUT, || {
         db.run_on(standby, "MUSTER ps --json").contains("and may have lost the last")
     });
+    db.await_event("`shop/db` may have lost the commits");
 }
 
 #[test]
@@ -80,7 +85,11 @@ fn recovery_completes_a_blocked_failover_with_all_originals() {
     db.docker_exec(writer, "db", "touch /files/upload && sync -f /files");
     db.await_commits();
     let part = format!("{VOLUMES}/shop_data.standby/_data/shop_files");
-    damage_unnoticed(&db, (writer, standby), &format!("rm -r {RECEIVED}/* && touch {part}/stray"));
+    damage_while_agent_is_down(
+        &db,
+        (writer, standby),
+        &format!("rm -r {RECEIVED}/* && touch {part}/stray"),
+    );
     let ps = || db.shell(standby, &db.folder, "MUSTER ps --json").stdout;
     wait_for("the failover is blocked", LONG_TIMEOUT, || ps().contains("cannot fail over"));
     db.power_on(writer);
