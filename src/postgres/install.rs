@@ -8,23 +8,32 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
-use crate::Folder;
-use crate::stream::has_lost_newest;
 use crate::wal::{Layout, Reader, Record, number, parse_name, segment_name, segment_size};
+use crate::{Folder, stream};
 
 /// Value of `state` in `pg_control` after a clean shutdown. Such a server replays nothing.
 const SHUT_DOWN: u64 = 1;
 /// Name of a segment until it is complete.
 const TEMPORARY: &str = "muster.tmp";
 
-/// Adds as much of `stream` as continues the data directory at `path` in `volume`. Returns why confirmed commits may be
+/// A received log.
+#[derive(Debug, Clone, Copy)]
+pub struct Received<'a> {
+    /// The folder of the stream.
+    pub folder: &'a Path,
+    /// A position that the stream is known to have [reached](stream::flush). Without it, a log that has lost its
+    /// end would look complete.
+    pub reached: u64,
+}
+
+/// Adds as much of `log` as continues the data directory at `path` in `volume`. Returns why confirmed commits may be
 /// missing nevertheless. Can be repeated after a crash.
 ///
 /// # Errors
 ///
 /// If a disk fails or is full, so that another attempt may succeed.
-pub fn install(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<String>> {
-    with_log(volume, path, stream, Log::install)
+pub fn install(volume: &Path, path: &str, log: Received<'_>) -> io::Result<Option<String>> {
+    with_log(volume, path, log, Log::install)
 }
 
 /// Like [`install`], but changes nothing.
@@ -32,19 +41,19 @@ pub fn install(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<St
 /// # Errors
 ///
 /// If a disk fails.
-pub fn check(volume: &Path, path: &str, stream: &Path) -> io::Result<Option<String>> {
-    with_log(volume, path, stream, |log| log.read()?.result())
+pub fn check(volume: &Path, path: &str, log: Received<'_>) -> io::Result<Option<String>> {
+    with_log(volume, path, log, |log| log.read()?.result())
 }
 
 fn with_log(
     volume: &Path,
     path: &str,
-    stream: &Path,
+    log: Received<'_>,
     action: fn(&Log) -> io::Result<()>,
 ) -> io::Result<Option<String>> {
     let run = || {
         let data = Folder::open(volume)?.below(path)?;
-        action(&Log::open(&data, Folder::open(stream)?)?)
+        action(&Log::open(&data, Folder::open(log.folder)?, log.reached)?)
     };
     match run() {
         Ok(()) => Ok(None),
@@ -69,6 +78,8 @@ struct Log {
     /// The copy's `pg_wal`.
     own: Folder,
     stream: Folder,
+    /// See [`Received::reached`].
+    reached: u64,
     layout: Layout,
     /// Where recovery of the copy begins.
     redo: u64,
@@ -92,7 +103,7 @@ impl Continuation {
 }
 
 impl Log {
-    fn open(data: &Folder, stream: Folder) -> io::Result<Self> {
+    fn open(data: &Folder, stream: Folder, reached: u64) -> io::Result<Self> {
         let mut control = Vec::new();
         if let Some(file) = data.read("global/pg_control")? {
             file.take(52).read_to_end(&mut control)?;
@@ -110,6 +121,7 @@ impl Log {
         Ok(Self {
             own,
             stream,
+            reached,
             layout: Layout { system, timeline, segment_size },
             redo,
             is_shut_down,
@@ -137,19 +149,19 @@ impl Log {
         if last.end > copied.end && self.is_shut_down {
             return Err(damage("the log is from after the server in the copy was shut down"));
         }
-        if problem.is_none() && self.lacks_end()? {
+        if problem.is_none() && self.lacks_end(last.end.max(copied.end))? {
             problem = Some("the end of the log is missing".to_owned());
         }
         Ok(Continuation { copied, last, problem })
     }
 
-    /// Returns true if the newest segment of the stream has been deleted or truncated. What is left would be a valid log.
-    fn lacks_end(&self) -> io::Result<bool> {
+    /// Returns true if the stream has been truncated or rolled back. What is left would be a valid log.
+    fn lacks_end(&self, end: u64) -> io::Result<bool> {
         let (size, names) = (self.layout.segment_size, self.stream.names()?);
         let newest = names.iter().filter_map(|name| parse_name(name, size)).max();
         let file = newest.map(|(_, segment)| self.streamed_segment(segment)).transpose()?.flatten();
         let length = file.map(|file| file.metadata()).transpose()?.map(|found| found.len());
-        Ok(length != Some(size) || has_lost_newest(&names))
+        Ok(length != Some(size) || stream::end(&self.stream)?.max(end) < self.reached)
     }
 
     /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with the
@@ -224,11 +236,6 @@ impl Log {
     }
 
     fn streamed_segment(&self, segment: u64) -> io::Result<Option<File>> {
-        let name = self.layout.file_name(segment);
-        // A segment loses its suffix once it is complete, which may happen between these two reads.
-        match self.stream.read(&format!("{name}.partial"))? {
-            Some(file) => Ok(Some(file)),
-            None => self.stream.read(&name),
-        }
+        stream::open_segment(&self.stream, &self.layout.file_name(segment))
     }
 }

@@ -11,7 +11,7 @@ pub mod stream;
 mod wal;
 
 pub use self::folder::Folder;
-pub use self::install::{check, install};
+pub use self::install::{Received, check, install};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::server::Server;
 use crate::wal::{Layout, PAGE_SIZE};
-use crate::{check, install, stream};
+use crate::{Received, check, install, stream};
 
 const SIZE: usize = 1 << 20;
 const LAYOUT: Layout = Layout { system: 7, timeline: 1, segment_size: SIZE as u64 };
@@ -95,8 +95,13 @@ impl Standby {
     }
 
     fn install(&self) -> Option<String> {
+        self.install_after(0)
+    }
+
+    fn install_after(&self, reached: u64) -> Option<String> {
+        let log = Received { folder: &self.path("stream"), reached };
         let [checked, installed] =
-            [check, install].map(|run| run(self.0.path(), "data", &self.path("stream")).unwrap());
+            [check, install].map(|run| run(self.0.path(), "data", log).unwrap());
         assert_eq!(checked, installed);
         installed
     }
@@ -150,20 +155,36 @@ fn gap_or_damage_is_reported_and_what_precedes_it_is_kept() {
 }
 
 #[test]
-fn loss_of_the_newest_segment_is_reported() {
+fn end_of_a_stream_is_its_last_written_byte() {
     let log = Log::new(1);
+    for end in [3, 140, 151, 200, log.ends.len() - 1].map(|n| log.ends[n]) {
+        let standby = Standby::new((&log, log.ends[3]), (&log, end));
+        let flush = || stream::flush(&standby.path("stream")).unwrap();
+        assert_eq!(flush(), end as u64);
+        // The receiver has only begun the next segment.
+        fs::write(standby.segment(9).with_extension("partial"), vec![0; SIZE / 2]).unwrap();
+        assert_eq!(flush(), end as u64);
+    }
+}
+
+#[test]
+fn loss_of_the_end_is_reported() {
+    let (log, missing) = (Log::new(1), Some("the end of the log is missing"));
+    let [all, earlier] = [1, 2].map(|n| log.ends[log.ends.len() - n]);
     let losses: [fn(PathBuf); 2] =
         [|path| fs::remove_file(path).unwrap(), |path| fs::write(path, "").unwrap()];
     for lose in losses {
-        let standby = Standby::new((&log, log.ends[3]), (&log, log.bytes.len()));
-        let stream = standby.path("stream");
-        for segment in [3, 4, 4] {
-            stream::mark_reached(&stream, &LAYOUT.file_name(segment)).unwrap();
-        }
-        assert_eq!(check(standby.0.path(), "data", &stream).unwrap(), None);
+        let standby = Standby::new((&log, log.ends[3]), (&log, all));
+        let received = Received { folder: &standby.path("stream"), reached: all as u64 };
+        assert_eq!(check(standby.0.path(), "data", received).unwrap(), None);
         assert!(standby.has(&log, log.ends[3]), "the check has changed the copy");
         lose(standby.segment(4).with_extension("partial"));
-        assert_eq!(standby.install().as_deref(), Some("the end of the log is missing"));
+        assert_eq!(standby.install_after(all as u64).as_deref(), missing);
+    }
+    // The stream is rolled back by one record, which only a newer copy makes up for.
+    for (copied, expected) in [(log.ends[3], missing), (all, None)] {
+        let standby = Standby::new((&log, copied), (&log, earlier));
+        assert_eq!(standby.install_after(all as u64).as_deref(), expected);
     }
 }
 

@@ -8,8 +8,8 @@ use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::PathBuf;
 
 use crate::copies::CopyLocation;
-use muster_model::{CopyLog, HostId, StandbyCopy};
-use muster_postgres::stream;
+use muster_model::{CopyLog, HostId, HostSync, StandbyCopy};
+use muster_postgres::{Received, stream};
 use muster_sync::{change_copy, if_exists};
 
 /// Folder with the folders of the sessions.
@@ -69,21 +69,29 @@ impl CopyLocation {
     }
 
     /// Returns why a streamed log may lack commits. Changes nothing.
-    pub fn check_log(&self, from: &HostId, log: &CopyLog) -> io::Result<Option<String>> {
-        muster_postgres::check(&self.part(&log.volume), &log.path, &self.log(from, log.session))
+    pub fn check_log(
+        &self,
+        own: &HostSync,
+        from: &HostId,
+        log: &CopyLog,
+    ) -> io::Result<Option<String>> {
+        let (folder, reached) = (&self.log(from, log.session), own.log_end(from, log.session));
+        muster_postgres::check(&self.part(&log.volume), &log.path, Received { folder, reached })
     }
 
     /// Adds the streamed logs of a copy to the logs in its `parts`. Returns for each database why commits may be
     /// missing.
     pub fn install_logs(
         &self,
+        own: &HostSync,
         copy: &StandbyCopy,
         parts: &BTreeSet<String>,
     ) -> io::Result<BTreeMap<String, Option<String>>> {
         let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
         logs.map(|(name, log)| {
-            let (part, stream) = (self.part(&log.volume), self.log(&copy.from, log.session));
-            let install = || muster_postgres::install(&part, &log.path, &stream);
+            let (part, folder) = (self.part(&log.volume), &self.log(&copy.from, log.session));
+            let received = Received { folder, reached: own.log_end(&copy.from, log.session) };
+            let install = || muster_postgres::install(&part, &log.path, received);
             Ok((name.clone(), change_copy((&self.root, &self.journal), &part, install)?))
         })
         .collect()

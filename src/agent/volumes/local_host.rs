@@ -13,7 +13,7 @@ use crate::event_loop::core_handle::CoreHandle;
 use muster_data_steps::{Content, Host, Place, StoredCopy};
 use muster_docker::{CreateVolume, Labelled};
 use muster_logic::core::{Core, Event};
-use muster_model::{CopyLog, DataChecksum, Failure, HostId, StandbyCopy, WallSeconds};
+use muster_model::{CopyLog, DataChecksum, Failure, HostId, HostSync, StandbyCopy, WallSeconds};
 use muster_storage::aside::{self, Reason};
 use muster_storage::copies::{CopyLocation, blocking, volume_of};
 use muster_storage::folders::Folders;
@@ -38,6 +38,10 @@ impl LocalHost<'_> {
             Place::Volume(name) => Ok(find(self.storage(), name).await?.folder),
             Place::Part { copy, volume } => Ok(self.location(copy).await?.part(volume)),
         }
+    }
+
+    async fn sync(&self) -> Result<HostSync, Failure> {
+        self.query(|core| core.sync().cloned().unwrap_or_default()).await
     }
 
     async fn location(&self, copy: &str) -> Result<CopyLocation, Failure> {
@@ -198,7 +202,8 @@ impl<'a> Host for LocalHost<'a> {
         log: &CopyLog,
     ) -> Result<Option<String>, Failure> {
         let (location, from, log) = (self.location(name).await?, copy.from.clone(), log.clone());
-        Ok(blocking(move || location.check_log(&from, &log)).await?)
+        let own = self.sync().await?;
+        Ok(blocking(move || location.check_log(&own, &from, &log)).await?)
     }
 
     async fn install_logs(
@@ -208,7 +213,8 @@ impl<'a> Host for LocalHost<'a> {
         parts: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Option<String>>, Failure> {
         let (location, copy, parts) = (self.location(name).await?, copy.clone(), parts.clone());
-        Ok(blocking(move || location.install_logs(&copy, &parts)).await?)
+        let own = self.sync().await?;
+        Ok(blocking(move || location.install_logs(&own, &copy, &parts)).await?)
     }
 
     async fn remove_copy(&self, name: &str) -> Result<(), Failure> {

@@ -29,6 +29,8 @@ pub enum SyncEvent {
     Released(String, u64),
     /// A service gets no session, for this reason.
     Noted(String, SyncNote),
+    /// This host has flushed the log of another host's session up to this position.
+    Received(HostId, u64, u64),
     /// This host cannot receive the log of another host's session, for this reason.
     Failed(HostId, u64, String),
     /// This host stops receiving the log of another host's session, because its agent is about to restart.
@@ -90,9 +92,15 @@ impl Core {
         let input = event.and_then(|event| apply(&mut sync, event));
         sync.ledger = sync.ledger.step(&self.sync_view(), input);
         sync.ledger.recorded.retain(|host, _| !self.state.is_removed(host));
-        sync.failures.retain(|(host, id, _)| {
+        let exists = |host: &HostId, id: u64| {
             let theirs = self.state.standbys_of(host).filter(|_| !self.state.is_removed(host));
-            theirs.is_some_and(|it| it.sync.ledger.sessions.values().any(|it| it.id == *id))
+            theirs.is_some_and(|it| it.sync.ledger.sessions.values().any(|it| it.id == id))
+        };
+        sync.failures.retain(|(host, id, _)| exists(host, *id));
+        sync.log_ends.retain(|(host, id, _)| {
+            let own = self.state.standbys_of(&self.me).into_iter();
+            let copies = own.flat_map(|own| own.copies.values()).filter(|copy| copy.from == *host);
+            exists(host, *id) || copies.flat_map(|it| it.logs.values()).any(|it| it.session == *id)
         });
         sync.restarts
             .retain(|(host, id)| sync.failures.iter().any(|it| (&it.0, it.1) == (host, *id)));
@@ -181,6 +189,11 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
         }
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
         SyncEvent::Noted(name, note) => add_note(sync, name, note),
+        SyncEvent::Received(host, id, end) => {
+            let end = end.max(sync.log_end(&host, id));
+            sync.log_ends.retain(|known| (&known.0, known.1) != (&host, id));
+            sync.log_ends.push((host, id, end));
+        }
         SyncEvent::Failed(host, id, reason) => {
             if !sync.failures.iter().any(|known| (&known.0, known.1) == (&host, id)) {
                 sync.failures.push((host, id, reason));

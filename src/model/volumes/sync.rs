@@ -20,6 +20,9 @@ pub struct HostSync {
     pub notes: BTreeMap<String, SyncNote>,
     /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
+    /// How far the host has received the logs of other hosts: host, id of the session and log position. The cluster
+    /// keeps this, so it survives a rollback of the disk with the log.
+    pub log_ends: Vec<(HostId, u64, u64)>,
     /// The entries in `failures` that were caused by a planned agent restart.
     pub restarts: BTreeSet<(HostId, u64)>,
     /// Id of the session whose log has every confirmed commit, by database. Removed when the server commits alone.
@@ -89,6 +92,12 @@ impl HostSync {
     /// Returns true if there is nothing to report.
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Returns the position that the log of another host's session is known to have reached.
+    pub fn log_end(&self, from: &HostId, session: u64) -> u64 {
+        let mut all = self.log_ends.iter();
+        all.find(|(host, id, _)| (host, *id) == (from, session)).map_or(0, |(.., end)| *end)
     }
 }
 

@@ -32,6 +32,8 @@ const FOLDER: &str = "/muster-wal";
 const LONG_LOG: u64 = 512 << 20;
 /// Least time between early updates.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_secs(20);
+/// Interval at which the end of a growing log is recorded while its host is alive. Each record is gossiped.
+const RECORD_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of bytes of an error message.
 const MESSAGE_MAX: usize = 300;
 const FULL: &str = "its disk is almost full";
@@ -53,18 +55,32 @@ pub(super) async fn run(cluster: &Cluster, from: &HostId, id: u64) {
         give_up(cluster, &order, reason).await;
     }
     let Some(folder) = log else { return };
+    // After the loss of the database's disk, a takeover relies on the log of a session that is over.
+    record_end(cluster, &order, &folder).await;
     lock(&cluster.sync.active).remove(&folder);
     // The next update deletes the log, but needs room for that. While the database's host is down, the log may be all
     // there is.
-    let host = from.clone();
-    let is_alive = cluster.core.query(move |core| core.view().liveness(&host) == Liveness::Alive);
-    if is_alive.await == Ok(true) {
+    if is_alive(cluster, from).await {
         let free = move || match stream::survey(&folder)?.is_full {
             true => std::fs::remove_dir_all(folder),
             false => Ok(()),
         };
         _ = blocking(free).await;
     }
+}
+
+async fn is_alive(cluster: &Cluster, host: &HostId) -> bool {
+    let host = host.clone();
+    cluster.core.query(move |core| core.view().liveness(&host) == Liveness::Alive).await == Ok(true)
+}
+
+/// Stores how far a log has come, and returns that. A state disk that is full must not cost the database its standby, so
+/// failures are left to the next attempt.
+async fn record_end(cluster: &Cluster, order: &Incoming, folder: &Path) -> Option<u64> {
+    let folder = folder.to_owned();
+    let end = blocking(move || stream::flush(&folder)).await.ok()?;
+    let event = SyncEvent::Received(order.from.clone(), order.session.id, end);
+    report(&cluster.core, event).await.ok().map(|()| end)
 }
 
 /// Asks the other host to end its session.
@@ -108,7 +124,7 @@ async fn receive(
     let problem = async {
         // Commits go on until the other host has released them.
         tokio::select! {
-            Err(reason) = watch(cluster, copy, &folder) => give_up(cluster, order, reason).await,
+            Err(reason) = watch(cluster, order, copy, &folder) => give_up(cluster, order, reason).await,
             () = cluster.sync.stopping.cancelled() => {
                 _ = report(&cluster.core, SyncEvent::Leaving(order.from.clone(), id)).await;
             }
@@ -161,28 +177,39 @@ async fn connect(
     relay::for_receiver(cluster, socket, link).await.map_err(|error| error.to_string())
 }
 
-/// Watches the files of a log. Returns why they no longer protect commits, or must not grow.
-async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallible, String> {
-    let (mut asked, mut newest, mut was_damaged) = (Instant::now(), None, false);
+/// Watches the files of a log, and records its end. Returns why they no longer protect commits, or must not grow.
+async fn watch(
+    cluster: &Cluster,
+    order: &Incoming,
+    copy: &str,
+    folder: &Path,
+) -> Result<Infallible, String> {
+    let (mut asked, mut recorded) = (Instant::now(), (0, Instant::now()));
+    let (mut reached, mut was_damaged, mut was_alive) = (0, false, true);
     loop {
         sleep(POLL_INTERVAL).await;
         let path = folder.to_owned();
         let survey = blocking(move || stream::survey(&path)).await;
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
-        let last = survey.range.map(|(_, last)| last);
-        let is_damaged = survey.has_gap || last < newest;
+        let is_damaged = survey.has_gap || survey.end < reached;
         if is_damaged && was_damaged {
             return Err("a part of the log has been deleted".to_owned());
         }
         if survey.is_full {
             return Err(FULL.to_owned());
         }
-        if let Some(segment) = last.clone().filter(|_| last > newest) {
-            let path = folder.to_owned();
-            let marked = blocking(move || stream::mark_reached(&path, &segment)).await;
-            marked.map_err(|error| format!("cannot write to the log's folder: {error}"))?;
+        (reached, was_damaged) = (reached.max(survey.end), is_damaged);
+        let is_alive = is_alive(cluster, &order.from).await;
+        if reached > recorded.0
+            && (!is_alive || recorded.1.elapsed() >= RECORD_INTERVAL)
+            && let Some(end) = record_end(cluster, order, folder).await
+        {
+            recorded = (end, Instant::now());
         }
-        (newest, was_damaged) = (newest.max(last), is_damaged);
+        if std::mem::replace(&mut was_alive, is_alive) && !is_alive {
+            let end = format!("{:X}/{:X}", reached >> 32, reached as u32);
+            tracing::info!(from = %order.from, end, "the host of PostgreSQL has fallen silent");
+        }
         if survey.size > LONG_LOG && asked.elapsed() > UPDATE_INTERVAL_MIN {
             lock(&cluster.sync.long).insert(copy.to_owned());
             asked = Instant::now();
