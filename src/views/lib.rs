@@ -21,6 +21,7 @@ pub mod protection;
 mod reachability;
 mod replicas;
 mod rollouts;
+mod shorten;
 pub mod snapshots;
 pub mod sources;
 pub mod standbys;
@@ -43,6 +44,7 @@ use self::replicas::{
     failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_reason, waiting_view,
 };
 use self::rollouts::{current_targets, rollout};
+pub use self::shorten::shorten;
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
 use muster_api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};

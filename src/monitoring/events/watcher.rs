@@ -19,9 +19,6 @@ use muster_model::{
     ServiceName, SizeDecision, Stage, WallSeconds,
 };
 
-/// Maximum length of a message in characters, as errors of the engine can be long.
-const MESSAGE_MAX: usize = 300;
-
 /// The previous state.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
@@ -83,7 +80,7 @@ impl Watcher {
         }
         let host = &core.facts().name;
         let finish = |EventDraft { kind, subject, app, message }| {
-            let message = message.chars().take(MESSAGE_MAX).collect();
+            let message = muster_views::shorten(&message);
             ClusterEvent { at: wall.0, host: host.clone(), kind, subject, app, message }
         };
         events.into_iter().map(finish).collect()

@@ -17,9 +17,6 @@ use muster_views as views;
 use muster_views::format_age;
 use muster_views::standbys::{failovers, stalled_failovers};
 
-/// Maximum length of a message in characters; Docker errors can be long.
-const MESSAGE_MAX: usize = 300;
-
 /// Returns all problems except certificate problems.
 pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     let (view, hosts) = (core.view(), views::host_list(core));
@@ -110,7 +107,7 @@ pub(super) fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
         letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
     let line = message.chars().map(|letter| if is_layout(letter) { ' ' } else { letter });
-    Alert { kind, subject: subject.to_owned(), message: line.take(MESSAGE_MAX).collect() }
+    Alert { kind, subject: subject.to_owned(), message: views::shorten(&line.collect::<String>()) }
 }
 
 fn reason_suffix(reason: Option<&String>) -> String {
