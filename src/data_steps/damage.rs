@@ -8,7 +8,7 @@ use crate::{fallback, retire};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::handover::awaits_takeover;
-use muster_logic::volumes::standby::damage::{Damage, is_waived};
+use muster_logic::volumes::standby::damage::{self, Damage, is_waived};
 use muster_logic::volumes::standby::work::{incoming_takeover, work};
 use muster_model::{AppName, Failure, HostStandbys, Takeover};
 
@@ -17,7 +17,7 @@ use muster_model::{AppName, Failure, HostStandbys, Takeover};
 pub(crate) struct PendingTakeovers {
     pub(crate) report: HostStandbys,
     /// By volume.
-    takeovers: BTreeMap<String, Takeover>,
+    pub(crate) takeovers: BTreeMap<String, Takeover>,
     /// The volumes and databases whose damage a user has accepted.
     pub(crate) waived: BTreeSet<String>,
 }
@@ -38,33 +38,31 @@ impl PendingTakeovers {
         Self { report: report.unwrap_or_default(), takeovers, waived }
     }
 
-    /// Returns what is wrong with one part of a standby copy, unless a user has accepted it.
+    /// Returns everything that is wrong with one part of a standby copy, and that no user has accepted.
     pub(crate) async fn check_part(
         &self,
         host: &impl Host,
         (copy, stored): (&str, &StoredCopy),
         (volume, number): (&str, u64),
-    ) -> Result<Option<Damage>, Failure> {
-        if self.waived.contains(volume) {
-            return Ok(None);
+    ) -> Result<Vec<Damage>, Failure> {
+        let (is_waived, changed) = (self.waived.contains(volume), stored.damage.get(volume));
+        if !stored.present.contains(volume) && changed.is_none() {
+            let is_fine = is_waived || self.is_installed(host, copy, (volume, number)).await?;
+            return Ok(if is_fine { Vec::new() } else { vec![Damage::Missing] });
         }
-        if !stored.present.contains(volume) {
-            let damage = stored.damage.get(volume).cloned().unwrap_or(Damage::Missing);
-            let is_installed = self.is_installed(host, copy, (volume, number)).await?;
-            return Ok((!is_installed).then_some(damage));
-        }
-        if self.report.copies.get(copy).is_some_and(|it| stored.state.sequence < it.sequence) {
-            return Ok(Some(Damage::RolledBack));
-        }
+        let listed = self.report.copies.get(copy);
+        let is_rolled_back = listed.is_some_and(|it| stored.state.sequence < it.sequence);
+        let files = changed.cloned().or(is_rolled_back.then_some(Damage::RolledBack));
+        let mut all = Vec::from_iter(files.filter(|_| !is_waived));
         let promised = self.takeovers.get(volume).into_iter().flat_map(|it| &it.in_sync);
         for database in promised.filter(|name| !self.waived.contains(*name)) {
             if let Some(log) = stored.state.logs.get(database).filter(|log| log.volume == volume)
                 && let Some(reason) = host.check_log(copy, &stored.state, log).await?
             {
-                return Ok(Some(Damage::Log { database: database.clone(), reason }));
+                all.push(Damage::Log { database: database.clone(), reason });
             }
         }
-        Ok(None)
+        Ok(all)
     }
 
     /// Like [`Self::check_part`], for the files that a move has left behind.
@@ -73,10 +71,10 @@ impl PendingTakeovers {
         host: &impl Host,
         copy: &str,
         volume: &str,
-    ) -> Result<Option<Damage>, Failure> {
+    ) -> Result<Vec<Damage>, Failure> {
         match self.report.fallbacks.get(copy).filter(|_| !self.waived.contains(volume)) {
-            Some(fallback) => fallback::check(host, volume, fallback).await,
-            None => Ok(None),
+            Some(fallback) => Ok(Vec::from_iter(fallback::check(host, volume, fallback).await?)),
+            None => Ok(Vec::new()),
         }
     }
 
@@ -89,15 +87,29 @@ impl PendingTakeovers {
     ) -> Result<bool, Failure> {
         Ok(self.report.cleared.get(volume) == Some(&number)
             && host.content(Place::Part { copy, volume }).await? != Content::Files
-            && host.exists(volume).await?)
+            && host.exists(volume).await?
+            && (!self.report.awaits_files.contains(volume)
+                || host.content(Place::Volume(volume)).await? == Content::Files))
     }
 }
 
-/// Returns the error for a volume whose copy has this damage.
-pub(crate) async fn failure(host: &impl Host, volume: &str, damage: Damage) -> Failure {
-    let volume = volume.to_owned();
-    let described = host.query(move |core| damage.failure(&core.view(), &volume)).await;
-    described.unwrap_or_else(|failure| failure)
+/// Fails with the remedy if there is any damage, keyed by volume.
+pub(crate) async fn refuse(
+    host: &impl Host,
+    mut all: BTreeMap<String, Vec<Damage>>,
+) -> Result<(), Failure> {
+    all.retain(|_, damage| !damage.is_empty());
+    if all.is_empty() {
+        return Ok(());
+    }
+    Err(host.query(move |core| damage::failure(&core.view(), &all)).await?)
+}
+
+/// Returns the damage of volumes whose copy is gone.
+pub(crate) fn missing<'a>(
+    volumes: impl IntoIterator<Item = &'a String>,
+) -> BTreeMap<String, Vec<Damage>> {
+    volumes.into_iter().map(|name| (name.clone(), vec![Damage::Missing])).collect()
 }
 
 /// A takeover that needs a user's decision.
@@ -106,14 +118,13 @@ pub struct Blocked {
     /// Number of the takeover.
     pub number: u64,
     /// What is wrong with the volume's copy.
-    pub damage: Damage,
+    pub damage: Vec<Damage>,
 }
 
 /// Returns the blocked takeovers, keyed by volume.
 pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Failure> {
     let (pending, chosen) = (host.query(PendingTakeovers::read).await?, promotions(host).await?);
-    let mut found =
-        BTreeMap::from_iter(pending.takeovers.keys().map(|name| (name, Some(Damage::Missing))));
+    let mut found = missing(pending.takeovers.keys());
     for (name, copy) in pending.report.copies_and_fallbacks() {
         let parts = Vec::from_iter(pending.takeovers.iter().filter(|(volume, takeover)| {
             copy.volumes.contains(*volume)
@@ -127,21 +138,19 @@ pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Fail
             let damage = match &stored {
                 Some(stored) => pending.check_part(host, (name, stored), (volume, number)).await?,
                 None if is_fallback => pending.check_fallback(host, name, volume).await?,
-                None => Some(Damage::Missing),
+                None => vec![Damage::Missing],
             };
-            results.insert(volume, damage);
+            results.insert(volume.clone(), damage);
         }
         // The other parts of a damaged copy only count if the takeover uses that copy.
-        if results.values().all(Option::is_none) || chosen.iter().any(|(_, it)| it.copy == *name) {
-            results.retain(|volume, _| found[volume].is_some());
+        if results.values().all(Vec::is_empty) || chosen.iter().any(|(_, it)| it.copy == *name) {
+            results.retain(|volume, _| !found[volume].is_empty());
             found.extend(results);
         }
     }
-    let all = found.into_iter().filter_map(|(volume, damage)| {
-        Some((
-            volume.clone(),
-            Blocked { number: pending.takeovers[volume].number, damage: damage? },
-        ))
+    let all = found.into_iter().filter(|(_, damage)| !damage.is_empty()).map(|(volume, damage)| {
+        let number = pending.takeovers[&volume].number;
+        (volume, Blocked { number, damage })
     });
     Ok(all.collect())
 }
@@ -154,10 +163,13 @@ pub async fn give_up(host: &impl Host, volume: &str, blocked: &Blocked) -> Resul
         return Ok(());
     };
     let waive = |name: &str| StandbyEvent::Waived(name.to_owned(), (takeover.number, takeover.at));
-    if let Damage::Log { database, .. } = &blocked.damage {
-        return host.report(waive(database)).await;
+    for damage in &blocked.damage {
+        let name = if let Damage::Log { database, .. } = damage { database } else { volume };
+        host.report(waive(name)).await?;
     }
-    host.report(waive(volume)).await?;
+    if blocked.damage.iter().all(|damage| matches!(damage, Damage::Log { .. })) {
+        return Ok(());
+    }
     for (_, StandbyPromotion { copy, volumes, .. }) in promotions(host).await? {
         if volumes.values().any(|spec| spec.name == volume)
             && (report.fallbacks.contains_key(&copy) || host.stored_copy(&copy).await?.is_some())

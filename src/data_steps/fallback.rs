@@ -1,8 +1,9 @@
 //! Takes data back from the host that it has just moved to, with the files that the move has left here.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::damage::{PendingTakeovers, failure};
+use crate::damage::{PendingTakeovers, missing, refuse};
 use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
@@ -94,11 +95,11 @@ pub(crate) async fn install(
     promotion: &StandbyPromotion,
     (fallback, pending): (&StandbyCopy, &PendingTakeovers),
 ) -> Result<(), Failure> {
+    let mut damage = BTreeMap::new();
     for name in promotion.volumes.values().map(|spec| &spec.name) {
-        if let Some(damage) = pending.check_fallback(host, &promotion.copy, name).await? {
-            return Err(failure(host, name, damage).await);
-        }
+        damage.insert(name.clone(), pending.check_fallback(host, &promotion.copy, name).await?);
     }
+    refuse(host, damage).await?;
     for (key, spec) in &promotion.volumes {
         let name = &spec.name;
         if let Some(old) = find_aside(host, name, fallback).await? {
@@ -120,7 +121,7 @@ pub(crate) async fn install(
         }
         let is_missing = !host.exists(name).await? || host.lacks_disk(name).await?;
         if is_missing && !pending.waived.contains(name) {
-            return Err(failure(host, name, Damage::Missing).await);
+            return refuse(host, missing([name])).await;
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");
     }

@@ -10,6 +10,7 @@ mod host;
 pub mod incoming;
 pub mod legacy;
 pub mod moves;
+pub mod recovery;
 pub mod retire;
 pub mod takeover;
 

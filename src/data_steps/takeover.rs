@@ -1,18 +1,18 @@
 //! Turns a standby copy into the actual volumes, and sets aside what is there under their names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::damage::{self, PendingTakeovers, failure};
+use crate::damage::{PendingTakeovers, missing, refuse};
 use crate::host::{Content, Host, Place, StoredCopy, request};
 use crate::{LOCK_TIMEOUT, fallback, retire};
+use muster_docker::CreateVolume;
 use muster_logic::core::{Core, Event, StandbyEvent, SyncEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::aside::Reason;
-use muster_logic::volumes::handover::{awaits_takeover, is_half_installed};
-use muster_logic::volumes::standby::damage::Damage;
+use muster_logic::volumes::handover::is_half_installed;
+use muster_logic::volumes::moves;
 use muster_logic::volumes::standby::work::awaited_by;
-use muster_logic::volumes::{last_run, moves};
-use muster_model::{AppName, Failure, Replay, is_path_name};
+use muster_model::{AppName, Failure, Replay, WallSeconds, is_path_name};
 
 /// Makes the volumes of an app continue from a copy, records the takeover, and removes the rest of the copy.
 ///
@@ -26,34 +26,44 @@ pub async fn complete(
 ) -> Result<(), Failure> {
     let names: BTreeSet<String> =
         promotion.volumes.values().map(|spec| spec.name.clone()).collect();
-    let (mut locked, mut locks) = (names.clone(), Vec::new());
-    locked.insert(promotion.copy.clone());
-    for name in &locked {
+    let Some((_locks, pending)) =
+        begin(host, &names, Some(&promotion.copy), promotion.number).await?
+    else {
+        return Ok(());
+    };
+    install(host, app, (promotion, promotion.at), &pending).await?;
+    // To other hosts, a takeover that is done without its volume means that the volume was removed.
+    host.observe().await;
+    host.report(StandbyEvent::TookOver(names, promotion.number)).await?;
+    host.remove_copy(&promotion.copy).await
+}
+
+/// Locks the volumes of a takeover and their copy. Returns `None` if the takeover is already complete.
+pub(crate) async fn begin<H: Host>(
+    host: &H,
+    volumes: &BTreeSet<String>,
+    copy: Option<&String>,
+    number: u64,
+) -> Result<Option<(Vec<H::Lock>, PendingTakeovers)>, Failure> {
+    let mut locks = Vec::new();
+    for name in BTreeSet::from_iter(volumes.iter().chain(copy)) {
         locks.push(host.lock(name, LOCK_TIMEOUT).await?);
     }
-    let volumes = names.clone();
+    let names = volumes.clone();
     let read = move |core: &Core| {
-        let is_blocked = volumes.iter().any(|name| is_half_installed(&core.view(), name));
+        let is_blocked = names.iter().any(|name| is_half_installed(&core.view(), name));
         (PendingTakeovers::read(core), is_blocked)
     };
     let (pending, is_blocked) = host.query(read).await?;
-    if names.iter().all(|name| pending.report.done.get(name) >= Some(&promotion.number)) {
-        return Ok(());
+    if volumes.iter().all(|name| pending.report.done.get(name) >= Some(&number)) {
+        return Ok(None);
     }
     if is_blocked {
         return Err(Failure::waiting("setting the files of an interrupted move aside".to_owned()));
     }
     // A plan that this host has made but cannot store would be lost in a crash.
     host.commit(Event::Timer).await?;
-    let fallback = pending.report.fallbacks.get(&promotion.copy);
-    match fallback.filter(|old| old.number + 1 == promotion.number) {
-        Some(old) => fallback::install(host, app, promotion, (old, &pending)).await?,
-        None => install(host, app, promotion, &pending).await?,
-    }
-    // To other hosts, a takeover that is done without its volume means that the volume was removed.
-    host.observe().await;
-    host.report(StandbyEvent::TookOver(names, promotion.number)).await?;
-    host.remove_copy(&promotion.copy).await
+    Ok(Some((locks, pending)))
 }
 
 /// Completes the takeovers that must precede the start of an existing container.
@@ -74,73 +84,30 @@ pub async fn complete_before_start(host: &impl Host, container: &str) -> Result<
     Ok(())
 }
 
-/// Ends the pending takeovers of volumes whose content the caller is about to replace, however damaged their copy is.
-/// No container may start on them until then.
-///
-/// # Errors
-///
-/// Like [`complete`]. Changes nothing if the damage of another volume blocks the same takeover.
-pub async fn complete_for_recovery(
-    host: &impl Host,
-    volumes: &BTreeSet<String>,
-) -> Result<(), Failure> {
-    let names = volumes.clone();
-    let describe = move |core: &Core| {
-        let view = core.view();
-        Vec::from_iter(names.iter().filter_map(|name| {
-            let app = awaits_takeover(&view, name, view.me)?;
-            let (key, spec) = last_run(&view, app)?.data_spec(name)?;
-            Some(request(app.as_str(), key, spec.clone()))
-        }))
-    };
-    let requests = host.query(describe).await?;
-    let has = |promotion: &StandbyPromotion, name: &str| {
-        promotion.volumes.values().any(|spec| spec.name == name)
-    };
-    let own = |mut all: Vec<(AppName, StandbyPromotion)>| {
-        all.retain(|(_, promotion)| volumes.iter().any(|name| has(promotion, name)));
-        all
-    };
-    let (blocked, others): (Vec<_>, Vec<_>) =
-        damage::blocked(host).await?.into_iter().partition(|(name, _)| volumes.contains(name));
-    let promotions = own(damage::promotions(host).await?);
-    if let Some((other, found)) =
-        others.iter().find(|(other, _)| promotions.iter().any(|(_, it)| has(it, other)))
-    {
-        return Err(failure(host, other, found.damage.clone()).await);
-    }
-    for (volume, found) in &blocked {
-        damage::give_up(host, volume, found).await?;
-    }
-    for (app, promotion) in own(damage::promotions(host).await?) {
-        complete(host, &app, &promotion).await?;
-    }
-    // Nothing may be left of the copy.
-    for volume in &requests {
-        host.create(volume).await?;
-    }
-    Ok(())
-}
-
-async fn install(
+/// Installs the volumes of a promotion from its copy or fallback. Other parts of the copy become local copies with the
+/// time `at`.
+pub(crate) async fn install(
     host: &impl Host,
     app: &AppName,
-    promotion: &StandbyPromotion,
+    (promotion, at): (&StandbyPromotion, WallSeconds),
     pending: &PendingTakeovers,
 ) -> Result<(), Failure> {
-    let copy = &promotion.copy;
+    let (copy, number) = (&promotion.copy, promotion.number);
+    if let Some(old) = pending.report.fallbacks.get(copy).filter(|old| old.number + 1 == number) {
+        return fallback::install(host, app, promotion, (old, pending)).await;
+    }
     let names = || promotion.volumes.values().map(|spec| &spec.name);
     let Some(stored) = host.stored_copy(copy).await? else {
-        return Err(failure(host, names().next().unwrap_or(copy), Damage::Missing).await);
+        return refuse(host, missing(names())).await;
     };
-    let number = promotion.number;
-    let (mut installed, mut damaged) = (BTreeSet::new(), BTreeSet::new());
-    // Nothing changes until each part is intact, or a user has accepted its loss.
+    let (mut installed, mut damaged, mut damage) =
+        (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
     for name in names() {
-        if let Some(damage) = pending.check_part(host, (copy, &stored), (name, number)).await? {
-            return Err(failure(host, name, damage).await);
-        }
+        damage
+            .insert(name.clone(), pending.check_part(host, (copy, &stored), (name, number)).await?);
     }
+    // Nothing changes until each part is intact, or a user has accepted its loss.
+    refuse(host, damage).await?;
     for name in names().filter(|name| !stored.present.contains(*name)) {
         if pending.is_installed(host, copy, (name, number)).await? {
             installed.insert(name);
@@ -163,11 +130,8 @@ async fn install(
             host.adopt(name).await?;
             continue;
         }
-        // A partial copy left by a cancelled move would make other hosts treat the volume as incomplete.
-        let (partial, volume) = (moves::incoming(name), request(app.as_str(), key, spec.clone()));
-        if host.volumes().await?.iter().any(|one| one.name == partial && one.key == volume.key) {
-            host.remove(&partial).await?;
-        }
+        let volume = request(app.as_str(), key, spec.clone());
+        remove_partial_copy(host, &volume).await?;
         // Whatever is at the path of a folder stays, and fails the takeover.
         if !is_path_name(name) {
             // The stale data must not pass for the newer data that the failed host sets aside, with the time of the
@@ -187,19 +151,28 @@ async fn install(
             continue;
         }
         host.create(&volume).await?;
-        host.report(StandbyEvent::Cleared(name.clone(), number)).await?;
+        let has_files = host.content(part).await? == Content::Files;
+        host.report(StandbyEvent::Cleared(name.clone(), number, has_files)).await?;
         host.rename(part, name).await?;
         host.adopt(name).await?;
         tracing::info!(volume = name, "the volume failed over to its copy on this host");
     }
     // The rest may be all that is left of an app that does not run.
     for volume in state.volumes.iter().filter(|volume| names().all(|name| name != *volume)) {
-        host.set_content_aside(
-            (volume, Place::Part { copy, volume }),
-            Reason::HostLost,
-            promotion.at,
-        )
-        .await?;
+        host.set_content_aside((volume, Place::Part { copy, volume }), Reason::HostLost, at)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Removes what a cancelled move has copied, which would make other hosts treat the volume as incomplete.
+pub(crate) async fn remove_partial_copy(
+    host: &impl Host,
+    volume: &CreateVolume,
+) -> Result<(), Failure> {
+    let partial = moves::incoming(&volume.spec.name);
+    if host.volumes().await?.iter().any(|one| one.name == partial && one.key == volume.key) {
+        host.remove(&partial).await?;
     }
     Ok(())
 }

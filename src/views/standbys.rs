@@ -13,6 +13,7 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
+use muster_logic::volumes::standby::damage::PendingSet;
 use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
@@ -48,6 +49,18 @@ pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(Stri
     view.plans.values().copied().filter_map(describe).collect()
 }
 
+/// Describes the volumes that have yet to fail over to this host, although their old host is back with the originals. No
+/// host has them under their own names.
+pub fn awaiting_recovery(view: &ClusterView<'_>) -> BTreeMap<String, String> {
+    let describe = |volume: &String| {
+        let set = PendingSet::of(view, volume).filter(|set| set.to == *view.me)?;
+        let (original, from) = (set.originals.get(volume)?, view.host_name(&set.from));
+        let text = format!("has not failed over yet; `{from}` has the original as `{original}`");
+        Some((volume.clone(), text))
+    };
+    view.plans.values().flat_map(|plan| plan.takeovers.keys()).filter_map(describe).collect()
+}
+
 /// Returns the subject and message of an alert for the recent takeovers of each app: what was lost, and where that is.
 pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |plan: &&Plan| {
@@ -73,10 +86,10 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, Stri
         }
         let keeps = if from.len() == 1 { "keeps" } else { "keep" };
         let [from, to, old] = [from, to, old].map(|names| Vec::from_iter(names).join("`, `"));
-        let message = format!(
-            "app `{app}` failed over from `{from}` to `{to}`{loss}; once the old data is back, \
-             `{from}` {keeps} it as `{old}`"
-        );
+        let mut message = format!("app `{app}` failed over from `{from}` to `{to}`{loss}");
+        if !outcomes.is_recovered {
+            message += &format!("; once the old data is back, `{from}` {keeps} it as `{old}`");
+        }
         Some((failover_subject(&app, takeover.at), message))
     };
     view.plans.values().filter_map(describe).collect()

@@ -114,12 +114,13 @@ def journey(machines: Machines, apps: list[App], after_step: Callable[[], None] 
 
 
 def journey_with_sync(machines: Machines) -> None:
-    """Gitea's journey with a synchronous copy, which must be in sync after each step. Then its host fails."""
+    """Gitea's journey with a synchronous copy, which must be in sync after each step. Then hosts fail."""
     app = Gitea(machines)
     sync.protect(machines)
     journey(machines, [app], lambda: sync.await_in_sync(app))
     app.muster("up")
     sync.fail_over(app)
+    sync.recover_from_lost_log(app)
 
 
 def main() -> None:

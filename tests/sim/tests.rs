@@ -391,6 +391,18 @@ fn takeover_with_a_lost_copy_does_not_use_an_old_volume() {
 }
 
 #[test]
+fn takeover_with_a_lost_copy_does_not_use_an_empty_volume() {
+    data::lost_copy::empty_volume_does_not_stand_in();
+}
+
+#[test]
+fn recovery_of_a_blocked_takeover_survives_crashes() {
+    for shared in [data::Shared::Volume, data::Shared::Folder] {
+        data::lost_copy::recovery_survives_a_crash_after_each_write(shared);
+    }
+}
+
+#[test]
 fn late_removal_deletes_nothing_on_a_host_whose_clock_is_behind() {
     data::late_removal::keeps_the_volume_as_a_local_copy();
 }

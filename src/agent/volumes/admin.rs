@@ -28,7 +28,7 @@ use muster_model::{HostId, Liveness, LocalVolume, WallSeconds, is_path_name};
 use muster_storage::aside;
 use muster_storage::copies::part_of;
 use muster_views::protection::move_plan;
-use muster_views::{arrivals, sync};
+use muster_views::{arrivals, standbys, sync};
 use muster_volume_tasks::Api;
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
@@ -220,7 +220,8 @@ impl Agent {
         let folders = self.storage.folders().all();
         let volumes = self.storage.local_volumes(true).await;
         let mut volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
-        let missing = self.add_missing(&mut volumes).await;
+        let blocked = cluster.core.query(|core| standbys::awaiting_recovery(&core.view())).await?;
+        let missing = self.add_missing(&mut volumes, blocked).await;
         let now = cluster.core.now().wall;
         let owned = volumes.iter().filter_map(|it| Some((it.name.clone(), it.app.clone()?)));
         let owned: Vec<_> = owned.collect();
@@ -257,10 +258,14 @@ impl Agent {
         Ok(volumes.into_iter().map(view).collect())
     }
 
-    /// Adds the data that this host cannot find to a listing. Returns why each is missing.
-    async fn add_missing(&self, volumes: &mut Vec<LocalVolume>) -> BTreeMap<String, String> {
-        let missing = self.storage.missing().into_iter();
-        let mut missing: BTreeMap<_, _> = missing.map(|(name, loss)| (name, loss.reason)).collect();
+    /// Adds the data that this host cannot find to a listing. Returns why each is missing, including those already in
+    /// `missing`.
+    async fn add_missing(
+        &self,
+        volumes: &mut Vec<LocalVolume>,
+        mut missing: BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        missing.extend(self.storage.missing().into_iter().map(|(name, loss)| (name, loss.reason)));
         let owned = self.storage.owned_volumes().await.into_iter().flatten();
         let owners: BTreeMap<String, String> = owned.map(|one| (one.name, one.app)).collect();
         let is_listed = |name: &String| volumes.iter().any(|volume| volume.name == *name);

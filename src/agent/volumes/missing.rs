@@ -17,6 +17,7 @@ use muster_logic::volumes::folders::has_single_replica;
 use muster_logic::volumes::missing::{
     Need, describe, has_been_down, is_expected, is_released, local_needs, needs,
 };
+use muster_logic::volumes::standby::damage::describe as describe_damage;
 use muster_model::{Container, ContainerState, Failure, Generation, ReplicaId, is_within};
 use muster_storage::{Absence, Occasion, Storage};
 
@@ -264,7 +265,7 @@ impl Cluster {
             found.extend(reason.map(|reason| MissingData { host: host.clone(), name, reason }));
         }
         found.extend(blocked.iter().map(|(name, takeover)| {
-            let reason = format!("cannot fail over: {}", takeover.damage);
+            let reason = describe_damage(&takeover.damage);
             MissingData { host: host.clone(), name: name.clone(), reason }
         }));
         if !request.dry_run {

@@ -1,7 +1,7 @@
 //! Puts data that was set aside back into its volume, on whichever host has the volume now. The replaced data is set
 //! aside in turn. While a takeover is blocked, the originals of all its volumes are put back together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use muster_sync::Pass;
 
+use super::COPY_TIMEOUT;
 use super::missing::check_disk;
-use super::{COPY_TIMEOUT, CopyGuard};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
-use muster_data_steps::takeover;
+use muster_data_steps::recovery;
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, split};
@@ -33,8 +33,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait for another operation on the volume.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The lock and the folder of a volume whose content is replaced.
-type Target<'c> = (CopyGuard<'c>, PathBuf);
+/// A pending takeover, with the names of its old and its new host.
+type Pending = (PendingSet, [String; 2]);
 
 impl Agent {
     /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
@@ -47,7 +47,8 @@ impl Agent {
         let original = original.to_owned();
         let pending = cluster.core.query(move |core| {
             let set = PendingSet::of(&core.view(), &original)?;
-            Some((core.view().host_name(&set.to), set))
+            let hosts = [&set.from, &set.to].map(|host| core.view().host_name(host));
+            Some((set, hosts))
         });
         let (pending, now) = (pending.await?, cluster.core.now().wall);
         let found = prepare(&self.volumes().await?, request, pending.as_ref(), now)?;
@@ -72,17 +73,21 @@ impl Agent {
     }
 }
 
-/// Returns the local copies to recover together with `name`, keyed by volume.
-fn parts(name: &str, original: &str, pending: Option<&PendingSet>) -> BTreeMap<String, String> {
-    let set = pending.filter(|set| set.originals.values().any(|copy| copy == name));
-    set.map_or_else(|| [(original.to_owned(), name.to_owned())].into(), |set| set.originals.clone())
+/// Refuses anything but the originals while a takeover is pending. Its services would start on a mix.
+fn check_original(name: &str, is_on_old_host: bool, set: &PendingSet) -> Result<(), ApiError> {
+    if is_on_old_host && set.originals.values().any(|copy| copy == name) {
+        return Ok(());
+    }
+    let app = &set.app;
+    Err(ApiError::user(format!("cannot recover `{name}`: app `{app}` is still failing over"))
+        .hint(format!("`muster ps -p {app}` names the command that completes the failover")))
 }
 
 /// Finds the data and the volume that it belongs to. In the result, `from` has the data and `host` has the volume.
 fn prepare(
     all: &ClusterVolumes,
     request: &PromoteVolume,
-    pending: Option<&(String, PendingSet)>,
+    pending: Option<&Pending>,
     now: WallSeconds,
 ) -> Result<Option<VolumePromoted>, ApiError> {
     let name = &request.volume;
@@ -101,7 +106,10 @@ fn prepare(
     {
         return Ok(None);
     }
-    sources.retain(|(host, _)| request.host.as_ref().is_none_or(|only| only == *host));
+    let old_host = pending.map(|(_, [from, _])| from);
+    let only =
+        request.host.as_ref().or(old_host.filter(|old| sources.iter().any(|it| it.0 == *old)));
+    sources.retain(|(host, _)| only.is_none_or(|only| only == *host));
     let (from, source) = match sources[..] {
         [one] => one,
         [] => {
@@ -113,6 +121,11 @@ fn prepare(
                 .hint(format!("specify one of them: `muster volume recover {name} HOST`")));
         }
     };
+    let mut volumes = vec![original.to_owned()];
+    if let Some((set, _)) = pending {
+        check_original(name, old_host == Some(from), set)?;
+        volumes = set.originals.keys().cloned().collect();
+    }
     let mut targets = named(original);
     targets.retain(|(_, view)| view.used_on.is_none() && view.needed().is_some());
     if targets.len() > 1 {
@@ -122,7 +135,7 @@ fn prepare(
     let target = targets
         .first()
         .and_then(|(host, view)| Some((*host, view.apps.first().or(view.volume.app.as_ref())?)));
-    let target = pending.map(|(host, set)| (host, &set.app)).or(target);
+    let target = pending.map(|(set, [_, host])| (host, &set.app)).or(target);
     let (host, app) = target.ok_or_else(|| {
         ApiError::user(format!("no app uses volume `{original}` on a reachable host"))
             .hint("start its app with `muster up` first")
@@ -130,7 +143,7 @@ fn prepare(
     Ok(Some(VolumePromoted {
         app: app.clone(),
         volume: name.clone(),
-        volumes: parts(name, original, pending.map(|(_, set)| set)).into_keys().collect(),
+        volumes: volumes.into_iter().collect(),
         host: host.clone(),
         from: from.clone(),
         copied: at.0,
@@ -166,8 +179,16 @@ impl Cluster {
         };
         let volume = original.to_owned();
         let pending = self.core.query(move |core| PendingSet::of(&core.view(), &volume)).await?;
-        let all = parts(name, original, pending.as_ref());
-        let result = self.put_back(&all, pending.is_some(), remote).await;
+        let result = match (pending, remote) {
+            (Some(set), remote) => {
+                let old_host = remote.filter(|(host, _)| *host == set.from);
+                check_original(name, old_host.is_some(), &set)?;
+                let complete =
+                    |staged| async move { recovery::complete(&self.local_host(), &staged).await };
+                self.with_staged(&set.originals, old_host, complete).await
+            }
+            (None, remote) => self.put_back(original, name, remote).await,
+        };
         self.observer.observe().await;
         result.map_err(|failure| ApiError::cluster(failure.reason))?;
         if !users.is_empty() {
@@ -176,89 +197,72 @@ impl Cluster {
         Ok(())
     }
 
-    /// Recovers local copies, keyed by volume. `is_pending` means that their takeover is not complete yet.
+    /// Swaps the local copy `name` into a volume, with its services stopped.
     async fn put_back(
         &self,
-        parts: &BTreeMap<String, String>,
-        is_pending: bool,
+        volume: &str,
+        name: &str,
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
-        let (storage, now) = (&self.storage, self.core.now().wall);
-        let (mut guards, mut targets) = (Vec::new(), BTreeMap::new());
-        for (volume, name) in parts {
-            // The task that created this local copy may still hold its lock.
-            guards.push(self.mover.lock(name, LOCK_TIMEOUT).await?);
-            if !is_pending {
-                targets.insert(volume.as_str(), self.lock_target(volume).await?);
-            }
-        }
-        let mut folders = BTreeMap::new();
-        let Some(host) = remote else {
-            for (volume, name) in parts {
-                await_release(storage, name, Duration::ZERO).await?;
-                folders.insert(volume.as_str(), find(storage, name).await?.folder);
-            }
-            self.swap(folders, targets).await?;
-            return self.remove_volumes(parts.values()).await;
-        };
-        let mut staged = Vec::new();
-        let result = async {
-            for (volume, name) in parts {
-                let (copy, folder) =
-                    aside::create(storage, volume, Reason::Incomplete, now).await?;
-                staged.push(copy);
-                self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
-                folders.insert(volume.as_str(), folder);
-            }
-            self.swap(folders, targets).await
-        };
-        let result = result.await;
-        self.remove_volumes(staged.iter()).await.and(result)
-    }
-
-    async fn remove_volumes(&self, names: impl Iterator<Item = &String>) -> Result<(), Failure> {
-        for name in names {
-            self.storage.remove_volume(name).await?;
-        }
-        Ok(())
-    }
-
-    /// Locks a volume whose content can be replaced.
-    async fn lock_target(&self, volume: &str) -> Result<Target<'_>, Failure> {
-        let guard = self.mover.lock(volume, LOCK_TIMEOUT).await?;
-        check_disk(&self.storage, volume).await?;
-        let current = find(&self.storage, volume).await?;
+        let storage = &self.storage;
+        let _guard = self.mover.lock(volume, LOCK_TIMEOUT).await?;
+        check_disk(storage, volume).await?;
+        let current = find(storage, volume).await?;
         if current.driver != "local" || !current.options.is_empty() {
             return Err(format!("volume `{volume}` has a driver or driver options").into());
         }
-        Ok((guard, current.folder))
+        let swap = |staged: BTreeMap<String, String>| async move {
+            let swap = async {
+                let new = find(storage, &staged[volume]).await?.folder;
+                let _blocked = self.mover.starts.block_when_released(storage, &[volume]).await?;
+                self.replace(volume, new, current.folder).await
+            };
+            let swap = async { swap.await.map_err(|failure| failure.reason) };
+            let frozen = [(volume.to_owned(), Freeze::Everyone)].into();
+            self.while_frozen(frozen, swap).await.map_err(Failure::from)
+        };
+        self.with_staged(&[(volume.to_owned(), name.to_owned())].into(), remote, swap).await
     }
 
-    /// Stops the services and swaps each folder into its volume. If `targets` is empty, first completes the pending
-    /// takeover of the volumes.
-    async fn swap<'c>(
-        &'c self,
-        folders: BTreeMap<&'c str, PathBuf>,
-        mut targets: BTreeMap<&'c str, Target<'c>>,
+    /// Fetches local copies unless they are on this host, and passes their names here to `install`. Both are keyed by
+    /// volume.
+    async fn with_staged<F: Future<Output = Result<(), Failure>>>(
+        &self,
+        copies: &BTreeMap<String, String>,
+        remote: Option<(HostId, SocketAddr)>,
+        install: impl FnOnce(BTreeMap<String, String>) -> F,
     ) -> Result<(), Failure> {
-        let volumes = Vec::from_iter(folders.keys().copied());
-        let names = BTreeSet::from_iter(volumes.iter().map(|name| (*name).to_owned()));
-        let frozen = names.iter().map(|name| (name.clone(), Freeze::Everyone)).collect();
-        let swap = async {
-            let _blocked = self.mover.starts.block_when_released(&self.storage, &volumes).await?;
-            if targets.is_empty() {
-                takeover::complete_for_recovery(&self.local_host(), &names).await?;
-                for volume in &volumes {
-                    targets.insert(volume, self.lock_target(volume).await?);
-                }
+        let (storage, now, mut guards) = (&self.storage, self.core.now().wall, Vec::new());
+        for name in copies.values() {
+            // The task that created this local copy may still hold its lock.
+            guards.push(self.mover.lock(name, LOCK_TIMEOUT).await?);
+        }
+        let Some(host) = remote else {
+            for name in copies.values() {
+                await_release(storage, name, Duration::ZERO).await?;
             }
-            for (volume, (_, current)) in &targets {
-                self.replace(volume, folders[volume].clone(), current.clone()).await?;
-            }
-            Ok(())
+            install(copies.clone()).await?;
+            return self.remove_volumes(copies).await;
         };
-        let swap = async { swap.await.map_err(|failure: Failure| failure.reason) };
-        self.while_frozen(frozen, swap).await.map_err(Failure::from)
+        let mut staged = BTreeMap::new();
+        let result = async {
+            for (volume, name) in copies {
+                let (copy, folder) =
+                    aside::create(storage, volume, Reason::Incomplete, now).await?;
+                staged.insert(volume.clone(), copy);
+                self.mover.copy((name, folder), &host, Pass::Last, &Arc::default()).await?;
+            }
+            install(staged.clone()).await
+        };
+        let result = result.await;
+        result.and(self.remove_volumes(&staged).await)
+    }
+
+    async fn remove_volumes(&self, staged: &BTreeMap<String, String>) -> Result<(), Failure> {
+        for name in staged.values() {
+            self.storage.remove_volume(name).await?;
+        }
+        Ok(())
     }
 
     /// Replaces the content of a stopped volume. After a crash, the volume has either its old or its new content, and

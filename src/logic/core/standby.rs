@@ -26,10 +26,20 @@ pub enum StandbyEvent {
     Stalled(String, Option<String>),
     /// The host has removed a copy.
     Removed(String),
-    /// The host is about to rename a copy into this empty volume, for the takeover with this number.
-    Cleared(String, u64),
+    /// The host is about to rename a copy into this empty volume, for the takeover with this number. The flag says
+    /// whether the copy has files.
+    Cleared(String, u64, bool),
     /// Volumes continue from this host's copy, or were put aside, by the takeover with this number.
     TookOver(BTreeSet<String>, u64),
+    /// Like [`Self::TookOver`], but some of the volumes continue from the old host's originals.
+    Recovered {
+        /// All volumes of the takeover.
+        volumes: BTreeSet<String>,
+        /// The volumes that have their originals.
+        originals: BTreeSet<String>,
+        /// Number and time of the takeover.
+        takeover: (u64, WallSeconds),
+    },
     /// The host is about to send the last changes of a volume to a host with a released version.
     HandedOver(String, HostId),
     /// The host has received a whole volume through a legacy move.
@@ -102,26 +112,18 @@ impl Core {
                 }
             }
             StandbyEvent::FallbackEmptied(name) => _ = report.fallbacks.remove(&name),
-            StandbyEvent::Cleared(volume, number) => _ = report.cleared.insert(volume, number),
+            StandbyEvent::Cleared(volume, number, has_files) => {
+                report.awaits_files.remove(&volume);
+                report.awaits_files.extend(has_files.then(|| volume.clone()));
+                report.cleared.insert(volume, number);
+            }
             StandbyEvent::Waived(volume, takeover) => _ = report.waived.insert(volume, takeover),
             StandbyEvent::TookOver(volumes, number) => {
-                report.cleared.retain(|volume, _| !volumes.contains(volume));
-                report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
-                report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));
-                let view = self.view();
-                for volume in &volumes {
-                    // The plan of an app that is down may only know earlier takeovers.
-                    let mut plans = self.state.plans().filter(|plan| {
-                        plan.takeovers.get(volume).is_some_and(|last| last.number >= number)
-                    });
-                    match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
-                        Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
-                        None => _ = report.handed_over.remove(volume),
-                    }
-                }
-                report.done.extend(volumes.into_iter().map(|volume| (volume, number)));
-                let facts = self.state.record(&self.me, &RecordKey::Host);
-                report.listed_since = facts.map(|record| record.version);
+                self.end_takeover(&mut report, volumes, number)
+            }
+            StandbyEvent::Recovered { volumes, originals, takeover } => {
+                report.recovered.extend(originals.into_iter().map(|volume| (volume, takeover)));
+                self.end_takeover(&mut report, volumes, takeover.0);
             }
             StandbyEvent::HandedOver(volume, to) => _ = report.handed_over.insert(volume, to),
             StandbyEvent::Arrived(volume) => {
@@ -136,6 +138,27 @@ impl Core {
             }
         }
         self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+    }
+
+    fn end_takeover(&self, report: &mut HostStandbys, volumes: BTreeSet<String>, number: u64) {
+        report.awaits_files.retain(|volume| !volumes.contains(volume));
+        report.cleared.retain(|volume, _| !volumes.contains(volume));
+        report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
+        report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));
+        let view = self.view();
+        for volume in &volumes {
+            // The plan of an app that is down may only know earlier takeovers.
+            let mut plans = self.state.plans().filter(|plan| {
+                plan.takeovers.get(volume).is_some_and(|last| last.number >= number)
+            });
+            match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
+                Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
+                None => _ = report.handed_over.remove(volume),
+            }
+        }
+        report.done.extend(volumes.into_iter().map(|volume| (volume, number)));
+        let facts = self.state.record(&self.me, &RecordKey::Host);
+        report.listed_since = facts.map(|record| record.version);
     }
 
     /// Changes what this host reports about its volumes. Writes no record if the report stays the same.

@@ -190,18 +190,18 @@ pub fn describe(name: &str, reason: &str) -> String {
 
 /// Says what to do about missing data.
 pub fn remedy(name: &str) -> String {
-    let command = forget_command(name);
+    let command = forget_command([name]);
     format!("bring it back, restore its backup, or continue with what is there now: `{command}`")
 }
 
 /// Returns the command that gives up data.
-pub(super) fn forget_command(name: &str) -> String {
+pub(super) fn forget_command<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
-    let word = match name.chars().all(is_plain) {
+    let words = names.into_iter().map(|name| match name.chars().all(is_plain) {
         true => name.to_owned(),
         false => format!("'{}'", name.replace('\'', r"'\''")),
-    };
-    format!("muster volume forget {word}")
+    });
+    format!("muster volume forget {}", Vec::from_iter(words).join(" "))
 }
 
 #[cfg(test)]

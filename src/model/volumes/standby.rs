@@ -25,6 +25,12 @@ pub struct HostStandbys {
     /// entry, a volume of that name has older data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cleared: BTreeMap<String, u64>,
+    /// The volumes in [`Self::cleared`] whose copy had files. While such a volume is empty, its copy has not arrived.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaits_files: BTreeSet<String>,
+    /// Volumes whose blocked [`Takeover`] has ended with the old host's original, with its number and time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub recovered: BTreeMap<String, (u64, WallSeconds)>,
     /// Volumes and databases that a user has allowed to start from a damaged copy or log, with the number and time of
     /// the [`Takeover`]. The time is needed because numbering restarts when a volume is recreated.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -7,7 +7,7 @@ use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::missing::has_given_up;
 use muster_logic::volumes::shares::{fails_over, time_until_fenced};
-use muster_logic::volumes::standby::damage::is_waived;
+use muster_logic::volumes::standby::damage::{is_recovered, is_waived};
 use muster_logic::volumes::standby::sync::{
     Recovery, SyncState, in_sync, is_replayed, recoveries, states,
 };
@@ -24,6 +24,8 @@ pub struct Outcomes {
     databases: BTreeMap<String, Recovery>,
     /// The volumes that started on a copy from which files were missing.
     incomplete: BTreeSet<String>,
+    /// Whether all volumes continue from the old host's originals.
+    pub(crate) is_recovered: bool,
     is_pending: bool,
 }
 
@@ -34,8 +36,11 @@ impl Outcomes {
         app: &AppName,
         takeovers: impl IntoIterator<Item = (&'t String, &'t Takeover)>,
     ) -> Self {
-        let mut all = Self::default();
-        for (volume, takeover) in takeovers {
+        let (originals, copies): (Vec<_>, Vec<_>) =
+            takeovers.into_iter().partition(|(volume, it)| is_recovered(view, volume, it));
+        let is_recovered = !originals.is_empty() && copies.is_empty();
+        let mut all = Self { is_recovered, ..Self::default() };
+        for (volume, takeover) in copies {
             let known = recoveries(view, volume, takeover);
             all.databases.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
             all.is_pending |= awaits_takeover(view, volume, &takeover.host).is_some();
@@ -60,6 +65,9 @@ impl Outcomes {
 
     /// Describes the losses if there are databases or missing files. The copy was `age` seconds old.
     pub fn describe(&self, age: u64) -> Option<String> {
+        if self.is_recovered {
+            return Some("the original data was recovered".to_owned());
+        }
         let age = format_age(age);
         // The text may be cut off, so losses come first.
         let mut parts = Vec::from_iter(self.missing_files());
@@ -87,6 +95,7 @@ impl Outcomes {
     pub(crate) fn describe_one(&self, name: &str, age: u64) -> String {
         let age = format_age(age);
         match (self.databases.get(name).map(problem), self.missing_files()) {
+            _ if self.is_recovered => " with its original data".to_owned(),
             (Some(None), _) => " with every commit".to_owned(),
             (_, Some(missing)) => format!(", and may have lost data of any age: {missing}"),
             (None, None) => format!(", losing the last {age}"),

@@ -1,11 +1,16 @@
 //! A standby host loses its copy after a plan has chosen it, and before it has taken over.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_data_steps::damage::{self, Blocked};
+use muster_data_steps::{Host, recovery, request};
+use muster_logic::volumes::aside::{APP, Reason, SetAsideVolume};
 use muster_logic::volumes::standby::damage::Damage;
+use muster_model::{VolumeSpec, WallSeconds};
 
-use super::contents::standby;
+use super::agent::Mishap;
+use super::contents::{Writes, standby};
 use super::{Action, Hosts, Model, Setup, Shared, VOLUME};
 
 /// Long enough for a failover.
@@ -17,24 +22,18 @@ pub(crate) fn waits_until_it_is_given_up() {
     let source = model.owner().expect("the app runs");
     let has_copy = |host: &usize| !model.world.contents.copied(*host, VOLUME).is_empty();
     let keeper = model.members().find(has_copy).expect("it has a standby copy");
-    let blocked = |model: &mut Model| {
-        model.world.run_step(keeper, async |agent| damage::blocked(&agent).await).unwrap()
-    };
     model.world.contents.bad_disks.insert(keeper);
     model.world.power_off(source);
     model.advance(RECOVERY_TIME);
     assert_eq!(model.ledger(VOLUME).n_takeovers, 1);
-    assert!(blocked(&mut model).is_empty(), "a copy that is still there can be given up");
+    assert!(blocked(&mut model, keeper).is_empty(), "a copy that is still there can be given up");
 
-    // The empty volume is from the failed attempts.
-    for name in [standby(VOLUME), VOLUME.to_owned()] {
-        model.world.delete_volume(keeper, &name).expect("nothing uses it");
-    }
+    model.world.delete_volume(keeper, &standby(VOLUME)).expect("nothing uses it");
     model.world.contents.bad_disks.clear();
     model.advance(RECOVERY_TIME);
     assert!(!model.world.is_mounted(keeper, VOLUME), "the app has started empty");
-    let found = Blocked { number: 1, damage: Damage::Missing };
-    assert_eq!(blocked(&mut model), [(VOLUME.to_owned(), found.clone())].into());
+    let found = Blocked { number: 1, damage: vec![Damage::Missing] };
+    assert_eq!(blocked(&mut model, keeper), [(VOLUME.to_owned(), found.clone())].into());
 
     let last = model.ledger(VOLUME).confirmed.pop_last().expect("the app has written");
     model.ledger(VOLUME).confirmed.clear();
@@ -64,4 +63,92 @@ pub(crate) fn old_volume_does_not_stand_in() {
     model.world.contents.bad_disks.clear();
     model.advance(RECOVERY_TIME);
     assert!(!model.world.is_mounted(keeper, VOLUME), "the app has started on old data");
+}
+
+/// The failed attempts of a takeover leave an empty volume, which must not pass for the copy once that is gone.
+pub(crate) fn empty_volume_does_not_stand_in() {
+    let (model, keeper, _) = block_takeover(Shared::Volume);
+    assert!(model.world.has_volume(keeper, VOLUME), "the attempts have left no volume");
+    assert!(!model.world.is_mounted(keeper, VOLUME), "the app has started empty");
+}
+
+/// Interrupts the recovery of a blocked takeover after each of its writes. The app starts on all originals or not at all.
+pub(crate) fn recovery_survives_a_crash_after_each_write(shared: Shared) {
+    for n_writes in 0.. {
+        let (mut model, keeper, originals) = block_takeover(shared);
+        let staged = stage(&mut model, keeper, &originals, 1);
+        model.world.contents.mishap = Some((n_writes, Mishap::Crash));
+        model.world.spawn(keeper, "recovery".to_owned(), async move |agent| {
+            recovery::complete(&agent, &staged).await.expect("only a crash interrupts it");
+        });
+        let is_running = |model: &mut Model| {
+            model.advance(RECOVERY_TIME);
+            let mounted = originals.iter().filter(|(name, _)| model.world.is_mounted(keeper, name));
+            let check = |(name, writes): &(&String, &Writes)| {
+                let found = model.world.contents.of(keeper, name);
+                assert!(
+                    found.is_superset(writes),
+                    "`{name}` is not the original after {n_writes} writes"
+                );
+            };
+            mounted.inspect(check).count() == originals.len()
+        };
+        let is_complete = is_running(&mut model);
+        if model.world.contents.n_mishaps == 0 {
+            return assert!(is_complete, "the app stays down");
+        }
+        if !is_complete {
+            let mut left = originals.clone();
+            left.retain(|name, _| blocked(&mut model, keeper).contains_key(name));
+            let staged = stage(&mut model, keeper, &left, 2);
+            let again = async move |agent| recovery::complete(&agent, &staged).await;
+            model.world.run_step(keeper, again).unwrap();
+            assert!(is_running(&mut model), "the app stays down after {n_writes} writes");
+        }
+    }
+}
+
+fn blocked(model: &mut Model, keeper: usize) -> BTreeMap<String, Blocked> {
+    model.world.run_step(keeper, async |agent| damage::blocked(&agent).await).unwrap()
+}
+
+/// Cuts the owner's power, and empties the copy after the first attempts of the takeover have failed. Returns the
+/// standby host and the originals of the blocked volumes.
+fn block_takeover(shared: Shared) -> (Model, usize, BTreeMap<String, Writes>) {
+    let mut model = Model::launch(Setup { hosts: Hosts::Auto(3), shared }, 1, true);
+    let source = model.owner().expect("the app runs");
+    let has_copy = |host: &usize| !model.world.contents.copied(*host, model.shared()).is_empty();
+    let keeper = model.members().find(has_copy).expect("it has a standby copy");
+    model.world.contents.bad_disks.insert(keeper);
+    model.world.power_off(source);
+    model.advance(RECOVERY_TIME);
+    let copies = model.world.contents.copies.iter_mut().filter(|((host, _), _)| *host == keeper);
+    copies.for_each(|(_, (_, parts))| parts.clear());
+    model.world.contents.bad_disks.clear();
+    model.advance(RECOVERY_TIME);
+    let names = blocked(&mut model, keeper).into_keys();
+    let originals = BTreeMap::from_iter(
+        names.map(|name| (name.clone(), model.world.contents.of(source, &name))),
+    );
+    assert!(originals.contains_key(model.shared()), "the takeover is not blocked");
+    (model, keeper, originals)
+}
+
+/// Puts the originals into local copies, as the agent does when it fetches them. Returns their names.
+fn stage(
+    model: &mut Model,
+    keeper: usize,
+    originals: &BTreeMap<String, Writes>,
+    attempt: u64,
+) -> BTreeMap<String, String> {
+    let reason = Reason::Incomplete;
+    BTreeMap::from_iter(originals.iter().map(|(original, writes)| {
+        let name =
+            SetAsideVolume { original: original.clone(), reason, at: WallSeconds(attempt) }.name();
+        let volume =
+            request(APP, reason.key(), VolumeSpec { name: name.clone(), ..VolumeSpec::default() });
+        model.world.run_step(keeper, async |agent| agent.create(&volume).await).unwrap();
+        model.world.contents.volumes.insert((keeper, name.clone()), writes.clone());
+        (original.clone(), name)
+    }))
 }

@@ -26,7 +26,7 @@ pub(crate) fn failover_waits(run: &mut Run) {
     expect_no_server(run, writer);
     let blocked = run.world.run_step(standby, async |agent| damage::blocked(&agent).await);
     let blocked = blocked.unwrap().remove(VOLUME).expect("the takeover is blocked");
-    assert!(matches!(blocked.damage, Damage::Log { .. }), "{blocked:?}");
+    assert!(matches!(blocked.damage[..], [Damage::Log { .. }]), "{blocked:?}");
     let give_up = async move |agent| damage::give_up(&agent, VOLUME, &blocked).await;
     run.world.run_step(standby, give_up).unwrap();
     assert!(matches!(await_takeover(run, standby).0, Some(Recovery::Incomplete(_))));

@@ -7,7 +7,7 @@ use crate::view::ClusterView;
 use crate::volumes::aside::{Reason, SetAsideVolume};
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::missing::forget_command;
-use muster_model::{AppName, HostId, Liveness, Takeover};
+use muster_model::{AppName, HostId, Liveness, Takeover, is_within};
 
 /// What is wrong with the copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,22 +42,34 @@ impl Damage {
             n_lost => Self::Lost(n_lost),
         }
     }
+}
 
-    /// Returns why the services of a volume wait.
-    pub fn failure(&self, view: &ClusterView<'_>, volume: &str) -> Failure {
-        let original = PendingSet::of(view, volume)
-            .and_then(|mut set| Some((view.host_name(&set.from), set.originals.remove(volume)?)));
-        let remedy = match original {
-            Some((host, name)) => {
-                format!("`{host}` is back with the original, so run `muster volume recover {name}`")
-            }
-            None => format!(
-                "bring back the files or the old host, or continue with what is left: `{}`",
-                forget_command(volume)
-            ),
-        };
-        Failure::waiting(format!("`{volume}` cannot fail over: {self}; {remedy}"))
-    }
+/// Returns why the services of a takeover wait, given the damage to each volume.
+pub fn failure(view: &ClusterView<'_>, all: &BTreeMap<String, Vec<Damage>>) -> Failure {
+    let causes = all.iter().map(|(volume, all)| format!("`{volume}` {}", describe(all)));
+    let set = all.keys().next().and_then(|volume| PendingSet::of(view, volume));
+    let original = set.as_ref().and_then(|set| {
+        let copies = Option::<Vec<_>>::from_iter(all.keys().map(|name| set.originals.get(name)))?;
+        Some((view.host_name(&set.from), *copies.first()?))
+    });
+    let remedy = match original {
+        Some((host, name)) => {
+            format!("`{host}` is back with the original, so run `muster volume recover {name}`")
+        }
+        None => format!(
+            "bring back the files or the old host, or continue with what is left: `{}`",
+            forget_command(all.keys().map(String::as_str))
+        ),
+    };
+    Failure::waiting(Vec::from_iter(causes.chain([remedy])).join("; "))
+}
+
+/// Describes the damage to one volume, to follow its name.
+pub fn describe(all: &[Damage]) -> String {
+    format!(
+        "cannot fail over: {}",
+        Vec::from_iter(all.iter().map(Damage::to_string)).join(", and ")
+    )
 }
 
 /// Volumes whose takeover is not complete.
@@ -69,7 +81,7 @@ pub struct PendingSet {
     pub from: HostId,
     /// The new host, which does not list the volumes yet.
     pub to: HostId,
-    /// The local copy of each volume on the old host, if that host is back.
+    /// The local copy of each volume on the old host, once that host is back and has set all of them aside.
     pub originals: BTreeMap<String, String>,
 }
 
@@ -84,14 +96,19 @@ impl PendingSet {
         let set = takeovers.iter().filter(|(name, other)| {
             (&other.from, other.at) == (from, *at) && awaits_takeover(view, name, to).is_some()
         });
-        let originals = set.filter_map(|(name, _)| {
+        let mut originals = BTreeMap::new();
+        for (name, _) in set.filter(|_| view.liveness(from) == Liveness::Alive) {
             let copy =
-                SetAsideVolume { original: name.clone(), reason: Reason::Superseded, at: *at }
-                    .name();
-            let is_back = view.liveness(from) == Liveness::Alive && view.has_volume(from, &copy);
-            is_back.then(|| (name.clone(), copy))
-        });
-        let originals = originals.collect();
+                SetAsideVolume { original: name.clone(), reason: Reason::Superseded, at: *at };
+            let mut missing =
+                view.hosts.get(from).into_iter().flat_map(|it| it.facts.missing_data.keys());
+            if view.has_volume(from, &copy.name()) {
+                originals.insert(name.clone(), copy.name());
+            } else if view.has_volume(from, name) && !missing.any(|data| is_within(data, name)) {
+                originals.clear();
+                break;
+            }
+        }
         Some(Self { app: app.clone(), from: from.clone(), to: to.clone(), originals })
     }
 }
@@ -100,4 +117,10 @@ impl PendingSet {
 pub fn is_waived(view: &ClusterView<'_>, name: &str, takeover: &Takeover) -> bool {
     let waived = view.state.standbys_of(&takeover.host).and_then(|it| it.waived.get(name));
     waived == Some(&(takeover.number, takeover.at))
+}
+
+/// Returns true if a takeover has ended with the old host's original of a volume instead of its copy.
+pub fn is_recovered(view: &ClusterView<'_>, name: &str, takeover: &Takeover) -> bool {
+    let recovered = view.state.standbys_of(&takeover.host).and_then(|it| it.recovered.get(name));
+    recovered == Some(&(takeover.number, takeover.at))
 }

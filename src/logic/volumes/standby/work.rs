@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::damage::Damage;
+use super::damage::{self, Damage};
 use super::{Group, SUFFIX, groups, keepers, sync};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::plan::targets::spec_of;
@@ -289,7 +289,9 @@ pub fn continues<'n>(
         let (copy, info) = copies
             .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
             .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
-            .ok_or_else(|| Damage::Missing.failure(view, name))?;
+            .ok_or_else(|| {
+                damage::failure(view, &[(name.clone(), vec![Damage::Missing])].into())
+            })?;
         let planned = planned_revision(view, &revision.app)
             .into_iter()
             .flat_map(|planned| planned.data_specs());

@@ -4,6 +4,8 @@ use super::database::{Database, IN_SYNC, N_ATTEMPTS, RECEIVED, Session, Setup, V
 use crate::support::{LONG_TIMEOUT, wait_for};
 use crate::volumes::snapshots::RESTIC;
 
+const END_IS_MISSING: &str = "commits of `shop/db` are missing (the end of the log is missing)";
+
 /// Returns the paths of the segments on the standby host, oldest first.
 fn segments(db: &Database, standby: &str) -> Vec<String> {
     let find =
@@ -20,21 +22,33 @@ fn switch_segments(db: &Database, n_segments: usize) {
     }
 }
 
-/// Cuts the power of the writer, and changes the standby's disk before it can take over.
-fn take_over_after(db: &Database, session: &Session, script: &str) {
-    db.control(&["stop", &session.standby, "agent", "STOP"]);
-    db.cut_power(&session.writer);
-    db.run_on(&session.standby, script);
-    db.control(&["stop", &session.standby, "agent", "CONT"]);
-}
-
-/// Like [`take_over_after`], but restarts the standby's agent so that only the takeover detects the damage.
+/// Cuts the power of the writer, and changes the standby's disk while its agent is down, so that only the takeover can
+/// detect the damage.
 fn damage_while_agent_is_down(db: &Database, (writer, standby): (&str, &str), script: &str) {
-    db.control(&["stop", standby, "agent", "STOP"]);
+    let n_silences = || db.output_of(standby, "agent").matches("has fallen silent").count();
+    let before = n_silences();
     db.cut_power(writer);
+    wait_for("the standby has recorded the end of the log", LONG_TIMEOUT, || n_silences() > before);
     db.control(&["stop", standby, "agent", "KILL"]);
     db.run_on(standby, script);
     db.start_agent(standby);
+}
+
+/// Waits until `ps` says why the database does not start.
+#[track_caller]
+fn await_block(db: &Database, standby: &str, reason: &str) {
+    wait_for(reason, LONG_TIMEOUT, || {
+        db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
+    });
+    assert!(db.containers(standby, "db").is_empty(), "it has started without its commits");
+}
+
+/// Saves the log that a standby has received so far. Returns a script that rolls the log back to that.
+fn save_log(db: &Database, standby: &str) -> String {
+    let save = format!("mkdir -p /srv/old && cp -a {RECEIVED}/. /srv/old");
+    // A segment can be pruned meanwhile.
+    wait_for("the log is saved", LONG_TIMEOUT, || db.shell(standby, &db.folder, &save).code == 0);
+    format!("rm -r {RECEIVED}/* && cp -a /srv/old/. {RECEIVED}")
 }
 
 #[test]
@@ -49,24 +63,14 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
     let session = session.expect("a session lasts for three segments");
     let (standby, segments) = (&session.standby, segments(&db, &session.standby));
     let [.., earlier, newest] = &segments[..] else { panic!("too few segments: {segments:?}") };
-    let marker = newest.trim_end_matches(".partial").replace("/0000000", "/reached-0000000");
-    wait_for("the receiver has seen the newest segment", LONG_TIMEOUT, || {
-        db.exec(standby, &["test", "-e", &marker]).code == 0
-    });
     damage_while_agent_is_down(
         &db,
         (&session.writer, standby),
         &format!("mv {earlier} {newest} /srv"),
     );
-    let await_reason = |reason: &str| {
-        wait_for(reason, LONG_TIMEOUT, || {
-            db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
-        });
-        assert!(db.containers(standby, "db").is_empty(), "it has started without its commits");
-    };
-    await_reason("commits of `shop/db` are missing (the end of the log is missing)");
+    await_block(&db, standby, END_IS_MISSING);
     db.run_on(standby, &format!("mv /srv/*.partial {newest}"));
-    await_reason("commits of `shop/db` are missing (the log is damaged or has a gap");
+    await_block(&db, standby, "commits of `shop/db` are missing (the log is damaged or has a gap");
 
     db.run_on(standby, "MUSTER volume forget --yes shop_data");
     db.await_commits();
@@ -97,6 +101,7 @@ fn recovery_completes_a_blocked_failover_with_all_originals() {
         let list = db.volumes(standby);
         ps().contains("volume recover") && list.contains("shop_files.old-")
     });
+    assert!(db.run_on(standby, "MUSTER volume ls").contains("`files` has not failed over yet"));
 
     db.run_on(
         standby,
@@ -105,22 +110,44 @@ fn recovery_completes_a_blocked_failover_with_all_originals() {
     assert_eq!(db.docker_exec(standby, "db", "ls /files"), "upload");
     db.await_commits();
     db.assert_nothing_lost();
+    db.await_event("went down: the original data was recovered");
+}
+
+/// What is left is a valid log, in the same segment. The damaged files must not hide that from the user.
+#[test]
+fn log_that_was_rolled_back_blocks_the_failover() {
+    let rules = "sync: true, every: 1h, failover: auto";
+    let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
+    let Session { writer, standby, .. } = &db.await_in_sync();
+    let roll_back = save_log(&db, standby);
+    db.await_commits();
+    let stray = format!("{VOLUMES}/shop_data.standby/_data/shop_data/stray");
+    damage_while_agent_is_down(&db, (writer, standby), &format!("{roll_back} && touch {stray}"));
+    let both = format!("have changed in name, size or time, and {END_IS_MISSING}");
+    await_block(&db, standby, &both);
+    assert!(db.run_on(standby, "MUSTER volume forget --dry-run --json shop_data").contains(&both));
+
+    db.run_on(standby, "MUSTER volume forget --yes shop_data");
+    db.await_commits();
+    assert!(!db.take_lost().is_empty(), "the rollback has lost no commit");
+    db.await_event("`shop/db` may have lost data of any age");
 }
 
 #[test]
 fn copy_that_is_newer_than_the_log_keeps_its_rows() {
     let db = Database::start(Setup::THREE_HOSTS);
-    let session = db.await_in_sync();
-    let save = format!("mkdir -p /srv/old && cp -a {RECEIVED}/. /srv/old");
-    // A segment can be pruned meanwhile.
-    wait_for("the log is saved", LONG_TIMEOUT, || {
-        db.shell(&session.standby, &db.folder, &save).code == 0
-    });
+    let Session { writer, standby, .. } = &db.await_in_sync();
+    let roll_back = save_log(&db, standby);
     db.await_commits();
     // So the copy has every confirmed commit.
     db.control(&["stop", "outside", "client", "STOP"]);
-    db.await_copy(&session.standby);
-    take_over_after(&db, &session, &format!("rm -r {RECEIVED}/* && cp -a /srv/old/. {RECEIVED}"));
+    db.await_copy(standby);
+    damage_while_agent_is_down(&db, (writer, standby), &roll_back);
+    wait_for("the database has failed over", LONG_TIMEOUT, || {
+        // An idle server writes to its log too. If it has done so since the copy, the failover is blocked.
+        db.shell(standby, &db.folder, "MUSTER volume forget --yes shop_data");
+        !db.containers(standby, "db").is_empty()
+    });
     db.control(&["stop", "outside", "client", "CONT"]);
     db.await_commits();
     db.assert_nothing_lost();
