@@ -116,7 +116,11 @@ pub(crate) async fn install(
         }
     }
     for (database, problem) in host.install_logs(copy, &stored.state, &stored.present).await? {
-        let replayed = SyncEvent::Replayed(database, Replay { number, at: promotion.at, problem });
+        let session = stored.state.logs.get(&database).map(|log| log.session);
+        let end = session.and_then(|id| pending.report.sync.log_end(&stored.state.from, id));
+        let is_verified = end.is_some_and(|end| end.is_final);
+        let replay = Replay { number, at: promotion.at, problem, is_verified };
+        let replayed = SyncEvent::Replayed(database, replay);
         host.report(StandbyEvent::Sync(replayed)).await?;
     }
     let StoredCopy { state, mut present, .. } = stored;

@@ -75,7 +75,7 @@ impl CopyLocation {
         from: &HostId,
         log: &CopyLog,
     ) -> io::Result<Option<String>> {
-        let (folder, reached) = (&self.log(from, log.session), own.log_end(from, log.session));
+        let (folder, reached) = (&self.log(from, log.session), reached(own, from, log));
         muster_postgres::check(&self.part(&log.volume), &log.path, Received { folder, reached })
     }
 
@@ -90,10 +90,14 @@ impl CopyLocation {
         let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
         logs.map(|(name, log)| {
             let (part, folder) = (self.part(&log.volume), &self.log(&copy.from, log.session));
-            let received = Received { folder, reached: own.log_end(&copy.from, log.session) };
+            let received = Received { folder, reached: reached(own, &copy.from, log) };
             let install = || muster_postgres::install(&part, &log.path, received);
             Ok((name.clone(), change_copy((&self.root, &self.journal), &part, install)?))
         })
         .collect()
     }
+}
+
+fn reached(own: &HostSync, from: &HostId, log: &CopyLog) -> u64 {
+    own.log_end(from, log.session).map_or(0, |end| end.position)
 }

@@ -9,6 +9,7 @@ mod tests;
 pub use self::interruptions::Interruptions;
 use muster_api::{DatabaseState, DatabaseSync, Finding, Refusal};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::protection::change::host_without_sync;
 use muster_logic::volumes::standby::groups;
 use muster_logic::volumes::standby::health::running_apps;
@@ -85,9 +86,13 @@ fn services(view: &ClusterView<'_>, (revision, plan): (&SealedRevision, &Plan)) 
     }
     for group in groups(revision) {
         let Some(host) = group.host(&plan.pins) else { continue };
+        let is_failing_over = awaits_takeover(view, group.name(), host).is_some();
         for (service, state) in states(view, (revision, &group), host) {
             let (state, standby, reason) = match state {
                 SyncState::InSync(standby) => (DatabaseState::InSync, Some(standby), None),
+                SyncState::Behind(_) if is_failing_over => {
+                    (DatabaseState::Behind, None, Some("its failover is not complete".to_owned()))
+                }
                 // The host's last report is out of date.
                 SyncState::CatchingUp(_) | SyncState::Behind(_)
                     if view.liveness(host) == Liveness::Dead =>

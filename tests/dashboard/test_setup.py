@@ -162,6 +162,7 @@ class WithFakeAgent(FakeAgentTest):
         cases: list[tuple[str | None, list[Json], str]] = [
             ("failed over from `h3`, losing the last 61 s (2 h ago)", [], "losing the last 61 s"),
             ("failed over from `h3` with every commit (just now)", [], "All is well"),
+            ("failed over from `h3` with its original data (just now)", [], "All is well"),
             (None, [alert], "keeps crashing"),
         ]
         for reason, alerts, text in cases:

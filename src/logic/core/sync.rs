@@ -10,8 +10,8 @@ use crate::volumes::standby::sync::{candidates, obstacle};
 use crate::volumes::standby::{sync_gaps, takeover_host};
 use crate::volumes::witness::peer_of;
 use muster_model::{
-    AppName, ContainerState, Database, HostId, HostSync, Replay, ReplicaId, SyncNote, SyncSession,
-    SyncStage, WallSeconds, database_name, is_within,
+    AppName, ContainerState, Database, HostId, HostSync, LogEnd, Replay, ReplicaId, SyncNote,
+    SyncSession, SyncStage, WallSeconds, database_name, is_within,
 };
 
 /// What the agent has done or seen. Strings name databases, and numbers are ids of sessions.
@@ -29,8 +29,8 @@ pub enum SyncEvent {
     Released(String, u64),
     /// A service gets no session, for this reason.
     Noted(String, SyncNote),
-    /// This host has flushed the log of another host's session up to this position.
-    Received(HostId, u64, u64),
+    /// This host has flushed the log of another host's session up to a position.
+    Received(LogEnd),
     /// This host cannot receive the log of another host's session, for this reason.
     Failed(HostId, u64, String),
     /// This host stops receiving the log of another host's session, because its agent is about to restart.
@@ -97,7 +97,7 @@ impl Core {
             theirs.is_some_and(|it| it.sync.ledger.sessions.values().any(|it| it.id == id))
         };
         sync.failures.retain(|(host, id, _)| exists(host, *id));
-        sync.log_ends.retain(|(host, id, _)| {
+        sync.log_ends.retain(|LogEnd { from: host, session: id, .. }| {
             let own = self.state.standbys_of(&self.me).into_iter();
             let copies = own.flat_map(|own| own.copies.values()).filter(|copy| copy.from == *host);
             exists(host, *id) || copies.flat_map(|it| it.logs.values()).any(|it| it.session == *id)
@@ -189,10 +189,15 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
         }
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
         SyncEvent::Noted(name, note) => add_note(sync, name, note),
-        SyncEvent::Received(host, id, end) => {
-            let end = end.max(sync.log_end(&host, id));
-            sync.log_ends.retain(|known| (&known.0, known.1) != (&host, id));
-            sync.log_ends.push((host, id, end));
+        SyncEvent::Received(end) => {
+            // A log that has shrunk is damaged, which only the earlier position shows.
+            let is_progress = |known: &LogEnd| {
+                known.position <= end.position && (end.is_final || !known.is_final)
+            };
+            if sync.log_end(&end.from, end.session).is_none_or(is_progress) {
+                sync.log_ends.retain(|it| (&it.from, it.session) != (&end.from, end.session));
+                sync.log_ends.push(end);
+            }
         }
         SyncEvent::Failed(host, id, reason) => {
             if !sync.failures.iter().any(|known| (&known.0, known.1) == (&host, id)) {

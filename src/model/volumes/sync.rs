@@ -20,9 +20,9 @@ pub struct HostSync {
     pub notes: BTreeMap<String, SyncNote>,
     /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
-    /// How far the host has received the logs of other hosts: host, id of the session and log position. The cluster
-    /// keeps this, so it survives a rollback of the disk with the log.
-    pub log_ends: Vec<(HostId, u64, u64)>,
+    /// How far the host has received the logs of other hosts. The cluster keeps this, so it survives a rollback of the
+    /// disk with the log.
+    pub log_ends: Vec<LogEnd>,
     /// The entries in `failures` that were caused by a planned agent restart.
     pub restarts: BTreeSet<(HostId, u64)>,
     /// Id of the session whose log has every confirmed commit, by database. Removed when the server commits alone.
@@ -77,6 +77,19 @@ pub struct CopyLog {
     pub path: String,
 }
 
+/// The position up to which a standby has flushed the log of a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The host of the database.
+    pub from: HostId,
+    /// Id of the session.
+    pub session: u64,
+    /// The position in the log.
+    pub position: u64,
+    /// Whether the connection had ended by then, so that no later commit was confirmed.
+    pub is_final: bool,
+}
+
 /// The result of adding a log to a copy that takes over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
@@ -86,6 +99,9 @@ pub struct Replay {
     pub at: WallSeconds,
     /// Why commits may be missing.
     pub problem: Option<String>,
+    /// Whether the log was checked against its [final](LogEnd::is_final) position.
+    #[serde(default)]
+    pub is_verified: bool,
 }
 
 impl HostSync {
@@ -94,10 +110,9 @@ impl HostSync {
         *self == Self::default()
     }
 
-    /// Returns the position that the log of another host's session is known to have reached.
-    pub fn log_end(&self, from: &HostId, session: u64) -> u64 {
-        let mut all = self.log_ends.iter();
-        all.find(|(host, id, _)| (host, *id) == (from, session)).map_or(0, |(.., end)| *end)
+    /// Returns how far the log of another host's session is known to have come.
+    pub fn log_end(&self, from: &HostId, session: u64) -> Option<&LogEnd> {
+        self.log_ends.iter().find(|end| (&end.from, end.session) == (from, session))
     }
 }
 

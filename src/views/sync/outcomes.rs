@@ -9,13 +9,15 @@ use muster_logic::volumes::missing::has_given_up;
 use muster_logic::volumes::shares::{fails_over, time_until_fenced};
 use muster_logic::volumes::standby::damage::{is_recovered, is_waived};
 use muster_logic::volumes::standby::sync::{
-    Recovery, SyncState, in_sync, is_replayed, recoveries, states,
+    Recovery, SyncState, in_sync, is_replayed, is_verified, recoveries, states,
 };
 use muster_logic::volumes::standby::sync_gaps::was_stopped;
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, database_name};
 
 const UNSURE: &str = "its log was replayed, but commits no longer waited for it in the end";
+const UNVERIFIED: &str =
+    "its whole log was replayed, but the standby was down too and cannot verify its end";
 const NOT_CHECKED: &str = "its log has not been checked yet";
 
 /// The results of takeovers.
@@ -41,7 +43,12 @@ impl Outcomes {
         let is_recovered = !originals.is_empty() && copies.is_empty();
         let mut all = Self { is_recovered, ..Self::default() };
         for (volume, takeover) in copies {
-            let known = recoveries(view, volume, takeover);
+            let mut known = recoveries(view, volume, takeover);
+            for (name, recovery) in &mut known {
+                if *recovery == Recovery::Complete && !is_verified(view, takeover, name) {
+                    *recovery = Recovery::Incomplete(UNVERIFIED.to_owned());
+                }
+            }
             all.databases.extend(lagging(view, app, (volume, takeover)).into_iter().chain(known));
             all.is_pending |= awaits_takeover(view, volume, &takeover.host).is_some();
             all.incomplete.extend(is_waived(view, volume, takeover).then(|| volume.clone()));

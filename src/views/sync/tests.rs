@@ -249,12 +249,14 @@ fn complete(cluster: &mut Cluster) {
 }
 
 fn replay(cluster: &mut Cluster, number: u64, problem: Option<&str>) {
+    let problem = problem.map(Into::into);
+    report_replay(cluster, Replay { number, at: NOW, problem, is_verified: true });
+}
+
+fn report_replay(cluster: &mut Cluster, replay: Replay) {
     let mut report = HostStandbys::default();
     report.done.insert("shop_data".to_owned(), 1);
-    report
-        .sync
-        .replays
-        .insert(DB.to_owned(), Replay { number, at: NOW, problem: problem.map(Into::into) });
+    report.sync.replays.insert(DB.to_owned(), replay);
     cluster.report_standbys(2, &report);
 }
 
@@ -281,6 +283,10 @@ fn failover_reports_every_commit_only_after_a_complete_recovery() {
     assert_eq!(losses(&cluster, 131), may_have_lost("the copy had no log"));
     replay(&mut cluster, 1, Some("a segment is missing"));
     assert_eq!(losses(&cluster, 131), may_have_lost("a segment is missing"));
+    report_replay(&mut cluster, Replay { number: 1, at: NOW, problem: None, is_verified: false });
+    let unverified =
+        "its whole log was replayed, but the standby was down too and cannot verify its end";
+    assert_eq!(losses(&cluster, 131), may_have_lost(unverified));
     replay(&mut cluster, 1, None);
     let kept = ": `shop/db` kept every commit, but any other data is up to 30 s older";
     assert_eq!(losses(&cluster, 131).as_deref(), Some(kept));

@@ -10,6 +10,7 @@ use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::missing::lacks;
 use muster_logic::volumes::shares::is_only_cut_off;
@@ -125,6 +126,10 @@ fn prepare(
     })?;
     let previous_host = view.host_name(from);
     if view.liveness(from) != Liveness::Dead && !lacks(view, from, group) {
+        if let Some(app) = awaits_takeover(view, name, from) {
+            let message = format!("volume `{name}` is still failing over to `{previous_host}`");
+            return Err(ApiError::user(message).hint(format!("`muster ps -p {app}` says why")));
+        }
         let message = format!("host `{previous_host}` has volume `{name}` and is still responding");
         return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));

@@ -171,7 +171,8 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
     if selection.found.is_empty() && selection.refused.is_empty() {
         return Err(CliError::user(format!("no data of `{name}` is on a failed host or disk"))
             .hint(
-                "move data with `muster volume mv`, or with `muster host drain --with-volumes`",
+                "if a failover has already begun, `muster ps` says what it waits for; otherwise, move data with \
+                 `muster volume mv`, or with `muster host drain --with-volumes`",
             ));
     }
     Ok(selection)

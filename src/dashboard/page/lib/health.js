@@ -102,7 +102,8 @@ export function appState(app, detail) {
 
 /** Returns the failover of the last day that lost writes, or may have. The agent gives it as the reason of a replica. */
 function lossyFailover(app, detail) {
-  const isLossy = ({ reason }) => reason?.startsWith("failed over from") && !reason.includes(" with every commit");
+  const isLossy = ({ reason }) =>
+    reason?.startsWith("failed over from") && !/ with (every commit|its original data)/u.test(reason);
   const replica = detail?.replicas.find(isLossy);
   return replica && failover(app, `\`${replicaName(replica.replica)}\` ${replica.reason}`);
 }

@@ -162,6 +162,12 @@ pub fn is_replayed(view: &ClusterView<'_>, takeover: &Takeover, name: &str) -> b
     replay(view, takeover, name).is_some_and(|replay| replay.problem.is_none())
 }
 
+/// Returns true if the new host saw the end of a database's log. If it was down by then, its disk may have been rolled
+/// back to any point after the last recorded position.
+pub fn is_verified(view: &ClusterView<'_>, takeover: &Takeover, name: &str) -> bool {
+    replay(view, takeover, name).is_some_and(|replay| replay.is_verified)
+}
+
 fn replay<'a>(view: &ClusterView<'a>, takeover: &Takeover, name: &str) -> Option<&'a Replay> {
     let last = report(view, &takeover.host)?.replays.get(name);
     last.filter(|replay| (replay.number, replay.at) == (takeover.number, takeover.at))

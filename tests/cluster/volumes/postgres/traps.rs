@@ -25,10 +25,10 @@ fn switch_segments(db: &Database, n_segments: usize) {
 /// Cuts the power of the writer, and changes the standby's disk while its agent is down, so that only the takeover can
 /// detect the damage.
 fn damage_while_agent_is_down(db: &Database, (writer, standby): (&str, &str), script: &str) {
-    let n_silences = || db.output_of(standby, "agent").matches("has fallen silent").count();
-    let before = n_silences();
+    let n_ends = || db.output_of(standby, "agent").matches("recorded the end of a log").count();
+    let before = n_ends();
     db.cut_power(writer);
-    wait_for("the standby has recorded the end of the log", LONG_TIMEOUT, || n_silences() > before);
+    wait_for("the standby has recorded the end of the log", LONG_TIMEOUT, || n_ends() > before);
     db.control(&["stop", standby, "agent", "KILL"]);
     db.run_on(standby, script);
     db.start_agent(standby);
@@ -96,6 +96,8 @@ fn recovery_completes_a_blocked_failover_with_all_originals() {
     );
     let ps = || db.shell(standby, &db.folder, "MUSTER ps --json").stdout;
     wait_for("the failover is blocked", LONG_TIMEOUT, || ps().contains("cannot fail over"));
+    let again = db.shell(standby, &db.folder, "MUSTER volume failover --dry-run shop_data");
+    assert!(again.stderr.contains("is still failing over"), "{}", again.stderr);
     db.power_on(writer);
     wait_for("the old host has both originals", LONG_TIMEOUT, || {
         let list = db.volumes(standby);
@@ -131,6 +133,21 @@ fn log_that_was_rolled_back_blocks_the_failover() {
     db.await_commits();
     assert!(!db.take_lost().is_empty(), "the rollback has lost no commit");
     db.await_event("`shop/db` may have lost data of any age");
+}
+
+/// The standby fails first, so it cannot record where the log ends.
+#[test]
+fn unverified_log_does_not_pass_for_complete() {
+    let db = Database::start(Setup::THREE_HOSTS);
+    let Session { writer, standby, .. } = &db.await_in_sync();
+    // Otherwise, the writer could end the session before it fails.
+    db.control(&["stop", writer, "agent", "STOP"]);
+    db.cut_power(standby);
+    db.cut_power(writer);
+    db.power_on(standby);
+    db.await_event("the standby was down too and cannot verify its end");
+    db.await_commits();
+    db.assert_nothing_lost();
 }
 
 #[test]

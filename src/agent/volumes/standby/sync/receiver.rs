@@ -17,7 +17,7 @@ use muster_docker::ExecOutput;
 use muster_logic::core::{Core, SyncEvent};
 use muster_logic::volumes::standby::sync::{Incoming, failure, incoming};
 use muster_model::{
-    ContainerSpec, HealthSpec, HostId, Liveness, Mount, MountSource, PullPolicy, Resources,
+    ContainerSpec, HealthSpec, HostId, Liveness, LogEnd, Mount, MountSource, PullPolicy, Resources,
     SyncSession, SyncStage,
 };
 use muster_postgres::{Folder, stream};
@@ -32,8 +32,8 @@ const FOLDER: &str = "/muster-wal";
 const LONG_LOG: u64 = 512 << 20;
 /// Least time between early updates.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_secs(20);
-/// Interval at which the end of a growing log is recorded while its host is alive. Each record is gossiped.
-const RECORD_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which the end of a growing log is recorded. Each record is gossiped.
+const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes of an error message.
 const MESSAGE_MAX: usize = 300;
 const FULL: &str = "its disk is almost full";
@@ -55,12 +55,12 @@ pub(super) async fn run(cluster: &Cluster, from: &HostId, id: u64) {
         give_up(cluster, &order, reason).await;
     }
     let Some(folder) = log else { return };
-    // After the loss of the database's disk, a takeover relies on the log of a session that is over.
-    record_end(cluster, &order, &folder).await;
     lock(&cluster.sync.active).remove(&folder);
     // The next update deletes the log, but needs room for that. While the database's host is down, the log may be all
     // there is.
-    if is_alive(cluster, from).await {
+    let host = from.clone();
+    let is_alive = cluster.core.query(move |core| core.view().liveness(&host) == Liveness::Alive);
+    if is_alive.await == Ok(true) {
         let free = move || match stream::survey(&folder)?.is_full {
             true => std::fs::remove_dir_all(folder),
             false => Ok(()),
@@ -69,18 +69,18 @@ pub(super) async fn run(cluster: &Cluster, from: &HostId, id: u64) {
     }
 }
 
-async fn is_alive(cluster: &Cluster, host: &HostId) -> bool {
-    let host = host.clone();
-    cluster.core.query(move |core| core.view().liveness(&host) == Liveness::Alive).await == Ok(true)
-}
-
-/// Stores how far a log has come, and returns that. A state disk that is full must not cost the database its standby, so
-/// failures are left to the next attempt.
-async fn record_end(cluster: &Cluster, order: &Incoming, folder: &Path) -> Option<u64> {
+/// Stores how far a log has come, and returns that. Ignores failures, because a state disk that is full must not cost the
+/// database its standby.
+async fn record_end(
+    cluster: &Cluster,
+    order: &Incoming,
+    folder: &Path,
+    is_final: bool,
+) -> Option<u64> {
     let folder = folder.to_owned();
-    let end = blocking(move || stream::flush(&folder)).await.ok()?;
-    let event = SyncEvent::Received(order.from.clone(), order.session.id, end);
-    report(&cluster.core, event).await.ok().map(|()| end)
+    let position = blocking(move || stream::flush(&folder)).await.ok()?;
+    let end = LogEnd { from: order.from.clone(), session: order.session.id, position, is_final };
+    report(&cluster.core, SyncEvent::Received(end)).await.ok().map(|()| position)
 }
 
 /// Asks the other host to end its session.
@@ -120,6 +120,8 @@ async fn receive(
         if let Err(reason) = connect(cluster, order, &listener).await {
             tracing::debug!(reason, "the log of PostgreSQL has ended");
         }
+        // If the database has lost its disk, a takeover can begin before the session is over.
+        record_end(cluster, order, &folder, true).await;
     };
     let problem = async {
         // Commits go on until the other host has released them.
@@ -141,6 +143,10 @@ async fn receive(
         std::future::pending::<()>().await;
     };
     tokio::select! { () = work => {}, () = end => {} }
+    if let Some(end) = record_end(cluster, order, &folder, true).await {
+        let end = format!("{:X}/{:X}", end >> 32, end as u32);
+        tracing::info!(from = %order.from, session = id, end, "recorded the end of a log");
+    }
     if let Err(error) = container.remove().await {
         tracing::warn!(%error, "cannot remove the container of a receiver");
     }
@@ -185,7 +191,7 @@ async fn watch(
     folder: &Path,
 ) -> Result<Infallible, String> {
     let (mut asked, mut recorded) = (Instant::now(), (0, Instant::now()));
-    let (mut reached, mut was_damaged, mut was_alive) = (0, false, true);
+    let (mut reached, mut was_damaged) = (0, false);
     loop {
         sleep(POLL_INTERVAL).await;
         let path = folder.to_owned();
@@ -199,16 +205,11 @@ async fn watch(
             return Err(FULL.to_owned());
         }
         (reached, was_damaged) = (reached.max(survey.end), is_damaged);
-        let is_alive = is_alive(cluster, &order.from).await;
         if reached > recorded.0
-            && (!is_alive || recorded.1.elapsed() >= RECORD_INTERVAL)
-            && let Some(end) = record_end(cluster, order, folder).await
+            && recorded.1.elapsed() >= RECORD_INTERVAL
+            && let Some(end) = record_end(cluster, order, folder, false).await
         {
             recorded = (end, Instant::now());
-        }
-        if std::mem::replace(&mut was_alive, is_alive) && !is_alive {
-            let end = format!("{:X}/{:X}", reached >> 32, reached as u32);
-            tracing::info!(from = %order.from, end, "the host of PostgreSQL has fallen silent");
         }
         if survey.size > LONG_LOG && asked.elapsed() > UPDATE_INTERVAL_MIN {
             lock(&cluster.sync.long).insert(copy.to_owned());
