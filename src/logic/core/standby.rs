@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Core, Effect, Now, SyncEvent};
 use crate::view::FailoverRequest;
-use crate::volumes::handover::taken_over_by;
+use crate::volumes::handover::host_after_takeover;
 use crate::volumes::moves::{RequestId, Step, records};
 use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
@@ -147,11 +147,7 @@ impl Core {
         report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&volumes));
         let view = self.view();
         for volume in &volumes {
-            // The plan of an app that is down may only know earlier takeovers.
-            let mut plans = self.state.plans().filter(|plan| {
-                plan.takeovers.get(volume).is_some_and(|last| last.number >= number)
-            });
-            match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
+            match host_after_takeover(&view, volume, number) {
                 Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
                 None => _ = report.handed_over.remove(volume),
             }

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use super::Planner;
 use super::targets::Target;
 use crate::volumes::handover::{
-    Handover, complete_copy, handover, has_acted_on, is_only_copy_left, is_taken_over,
-    may_be_outdated,
+    Handover, complete_copy, handover, has_acted_on, is_deleted_since, is_only_copy_left,
+    is_taken_over, may_be_outdated,
 };
 use crate::volumes::may_mount;
 use crate::volumes::missing::{has_given_up, lacks};
@@ -19,7 +19,7 @@ use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
 use crate::volumes::standby::{Group, automatic_successor, groups, successor, sync};
-use muster_model::{Assignment, HostId, Liveness, Takeover};
+use muster_model::{Assignment, HostId, Intent, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
@@ -40,6 +40,12 @@ impl<'a> Planner<'a> {
                 // The user has given up the volume's data.
                 None => _ = self.pins.remove(volume),
             }
+        }
+        for (volume, takeover) in &mut self.takeovers {
+            // Another app has deleted its volume, so a later one of that name can be anywhere.
+            takeover.moved |= self.revision.intent == Intent::Run
+                && self.revision.data_spec(volume).is_none()
+                && is_deleted_since(self.view, volume, takeover);
         }
     }
 

@@ -84,6 +84,21 @@ fn is_superseded(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
     lost_to(view, volume, host).is_some_and(|to| view.has_volume(to, volume))
 }
 
+/// Returns the other host that has a volume after the takeover with this number. The plan of an app that is down may only
+/// know earlier takeovers, and after a partition, the winning plan may know none.
+pub(crate) fn host_after_takeover<'a>(
+    view: &ClusterView<'a>,
+    volume: &str,
+    number: u64,
+) -> Option<&'a HostId> {
+    let lost = new_takeovers(view, volume, view.me).filter(|(_, it)| it.supersedes(view.me));
+    let mut plans = view.state.plans().chain(lost.map(|(plan, _)| plan));
+    plans.find_map(|plan| {
+        plan.takeovers.get(volume).filter(|last| last.number >= number)?;
+        taken_over_by(view, plan, volume, view.me)
+    })
+}
+
 /// Returns the host that took a volume over from `host`, or `None` if it has moved back since.
 pub fn taken_over_by<'a>(
     view: &ClusterView<'_>,
@@ -144,12 +159,17 @@ pub fn is_only_copy_left(
     host: &HostId,
     takeover: &Takeover,
 ) -> bool {
+    is_deleted_since(view, volume, takeover)
+        && view.has_volume(host, volume)
+        && view.liveness(host) == Liveness::Alive
+}
+
+/// Returns true if the volume that a takeover made has been removed.
+pub(crate) fn is_deleted_since(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
     is_taken_over(view, volume, takeover)
         && !view.has_volume(&takeover.host, volume)
         && !is_list_stale(view, &takeover.host)
         && handover(view, volume, &takeover.host).is_none()
-        && view.has_volume(host, volume)
-        && view.liveness(host) == Liveness::Alive
 }
 
 /// Returns the takeovers of a volume on which a host has not acted. Includes those in plans from a partition, since

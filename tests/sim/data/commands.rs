@@ -160,6 +160,10 @@ impl Model {
             && !command.ends_with(AUTOMATIC_SUFFIX)
             && admitted.located.notes.iter().any(is_warning);
         if is_refused || is_aborted {
+            if self.traced.is_some() {
+                let Admitted { conflicts, located, .. } = &admitted;
+                println!("refused: {conflicts:?} {:?} {:?}", located.unplaced, located.notes);
+            }
             return None;
         }
         let seen = view.state.winner(&revision.app).map(|winner| winner.id().clone());
