@@ -8,8 +8,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
+use crate::Folder;
 use crate::wal::{Layout, Reader, Record, number, parse_name, segment_name, segment_size};
-use crate::{Folder, stream};
 
 /// Value of `state` in `pg_control` after a clean shutdown. Such a server replays nothing.
 const SHUT_DOWN: u64 = 1;
@@ -21,9 +21,9 @@ const TEMPORARY: &str = "muster.tmp";
 pub struct Received<'a> {
     /// The folder of the stream.
     pub folder: &'a Path,
-    /// A position that the stream is known to have [reached](stream::flush). Without it, a log that has lost its
-    /// end would look complete.
-    pub reached: u64,
+    /// A position that the receiver has [confirmed](crate::Confirmations). Without it, a log that has lost its end would
+    /// look complete.
+    pub confirmed: u64,
 }
 
 /// Adds as much of `log` as continues the data directory at `path` in `volume`. Returns why confirmed commits may be
@@ -53,7 +53,7 @@ fn with_log(
 ) -> io::Result<Option<String>> {
     let run = || {
         let data = Folder::open(volume)?.below(path)?;
-        action(&Log::open(&data, Folder::open(log.folder)?, log.reached)?)
+        action(&Log::open(&data, Folder::open(log.folder)?, log.confirmed)?)
     };
     match run() {
         Ok(()) => Ok(None),
@@ -78,8 +78,8 @@ struct Log {
     /// The copy's `pg_wal`.
     own: Folder,
     stream: Folder,
-    /// See [`Received::reached`].
-    reached: u64,
+    /// See [`Received::confirmed`].
+    confirmed: u64,
     layout: Layout,
     /// Where recovery of the copy begins.
     redo: u64,
@@ -103,7 +103,7 @@ impl Continuation {
 }
 
 impl Log {
-    fn open(data: &Folder, stream: Folder, reached: u64) -> io::Result<Self> {
+    fn open(data: &Folder, stream: Folder, confirmed: u64) -> io::Result<Self> {
         let mut control = Vec::new();
         if let Some(file) = data.read("global/pg_control")? {
             file.take(52).read_to_end(&mut control)?;
@@ -121,7 +121,7 @@ impl Log {
         Ok(Self {
             own,
             stream,
-            reached,
+            confirmed,
             layout: Layout { system, timeline, segment_size },
             redo,
             is_shut_down,
@@ -145,23 +145,21 @@ impl Log {
             copied = Some(record);
         }
         let copied = copied.ok_or_else(|| damage("the copy's own log has no checkpoint"))?;
-        let (last, mut problem) = self.follow(copied)?;
+        let (last, problem) = self.follow(copied)?;
         if last.end > copied.end && self.is_shut_down {
             return Err(damage("the log is from after the server in the copy was shut down"));
-        }
-        if problem.is_none() && self.lacks_end(last.end.max(copied.end))? {
-            problem = Some("the end of the log is missing".to_owned());
         }
         Ok(Continuation { copied, last, problem })
     }
 
-    /// Returns true if the stream has been truncated or rolled back. What is left would be a valid log.
+    /// Returns true if the stream has been truncated or rolled back, so that the log stops at `end`. What is left would be
+    /// a valid log.
     fn lacks_end(&self, end: u64) -> io::Result<bool> {
         let (size, names) = (self.layout.segment_size, self.stream.names()?);
         let newest = names.iter().filter_map(|name| parse_name(name, size)).max();
         let file = newest.map(|(_, segment)| self.streamed_segment(segment)).transpose()?.flatten();
         let length = file.map(|file| file.metadata()).transpose()?.map(|found| found.len());
-        Ok(length != Some(size) || stream::end(&self.stream)?.max(end) < self.reached)
+        Ok(length != Some(size) || end < self.confirmed)
     }
 
     /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with the
@@ -184,11 +182,16 @@ impl Log {
         let (position, size) = (reader.position, self.layout.segment_size);
         // What follows the end of the copy's own log is arbitrary.
         let is_corrupt = reader.is_corrupt && self.streamed_segment(position / size)?.is_some();
-        let problem = (is_corrupt || self.continues_after(position)?).then(|| {
+        if is_corrupt || self.continues_after(position)? {
             let (high, low) = (last.end >> 32, last.end as u32);
-            format!("the log is damaged or has a gap after {high:X}/{low:X}")
-        });
-        Ok((last, problem))
+            return Ok((
+                last,
+                Some(format!("the log is damaged or has a gap after {high:X}/{low:X}")),
+            ));
+        }
+        // The server's positions include the padding after a record.
+        let lacks_end = self.lacks_end(position.max(copied.end.next_multiple_of(8)))?;
+        Ok((last, lacks_end.then(|| "the end of the log is missing".to_owned())))
     }
 
     /// Returns true if the stream has anything from a position on. `pg_receivewal` fills new segments with zeros.
@@ -236,6 +239,11 @@ impl Log {
     }
 
     fn streamed_segment(&self, segment: u64) -> io::Result<Option<File>> {
-        stream::open_segment(&self.stream, &self.layout.file_name(segment))
+        let name = self.layout.file_name(segment);
+        // A segment loses its suffix once it is complete, which may happen between these two reads.
+        match self.stream.read(&format!("{name}.partial"))? {
+            Some(file) => Ok(Some(file)),
+            None => self.stream.read(&name),
+        }
     }
 }

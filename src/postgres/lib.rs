@@ -4,12 +4,14 @@
 //! `pg_receivewal` writes, and [`install()`] adds that to a copy of the data directory. Containers write all of these
 //! files, so [`Folder`] follows no link. All functions block.
 
+mod confirmations;
 mod folder;
 mod install;
 pub mod server;
 pub mod stream;
 mod wal;
 
+pub use self::confirmations::Confirmations;
 pub use self::folder::Folder;
 pub use self::install::{Received, check, install};
 

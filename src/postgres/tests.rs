@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::server::Server;
 use crate::wal::{Layout, PAGE_SIZE};
-use crate::{Received, check, install, stream};
+use crate::{Confirmations, Received, check, install, stream};
 
 const SIZE: usize = 1 << 20;
 const LAYOUT: Layout = Layout { system: 7, timeline: 1, segment_size: SIZE as u64 };
@@ -98,8 +98,8 @@ impl Standby {
         self.install_after(0)
     }
 
-    fn install_after(&self, reached: u64) -> Option<String> {
-        let log = Received { folder: &self.path("stream"), reached };
+    fn install_after(&self, confirmed: usize) -> Option<String> {
+        let log = Received { folder: &self.path("stream"), confirmed: confirmed as u64 };
         let [checked, installed] =
             [check, install].map(|run| run(self.0.path(), "data", log).unwrap());
         assert_eq!(checked, installed);
@@ -119,7 +119,8 @@ fn longer_of_copy_and_stream_counts() {
     let ends = [3, 140, 150, 151, log.ends.len() - 1].map(|n| log.ends[n]);
     for (copied, streamed) in ends.iter().flat_map(|one| ends.map(|other| (*one, other))) {
         let standby = Standby::new((&log, copied), (&log, streamed));
-        assert_eq!([standby.install(), standby.install()], [None, None], "{copied} {streamed}");
+        let results = [standby.install_after(streamed.next_multiple_of(8)), standby.install()];
+        assert_eq!(results, [None, None], "{copied} {streamed}");
         assert!(standby.has(&log, copied.max(streamed)), "{copied} {streamed}");
     }
 }
@@ -129,7 +130,7 @@ fn record_that_was_cut_off_is_no_damage() {
     let log = Log::new(1);
     for cut in [2 * SIZE, 4 * SIZE + 3 * PAGE_SIZE as usize] {
         let standby = Standby::new((&log, log.ends[3]), (&log, cut));
-        assert_eq!(standby.install(), None);
+        assert_eq!(standby.install_after(cut), None);
         assert!(standby.has(&log, *log.ends.iter().rfind(|end| **end <= cut).unwrap()));
     }
 }
@@ -155,15 +156,29 @@ fn gap_or_damage_is_reported_and_what_precedes_it_is_kept() {
 }
 
 #[test]
-fn end_of_a_stream_is_its_last_written_byte() {
+fn confirmation_of_a_switch_covers_the_rest_of_its_segment() {
     let log = Log::new(1);
-    for end in [3, 140, 151, 200, log.ends.len() - 1].map(|n| log.ends[n]) {
-        let standby = Standby::new((&log, log.ends[3]), (&log, end));
-        let flush = || stream::flush(&standby.path("stream")).unwrap();
-        assert_eq!(flush(), end as u64);
-        // The receiver has only begun the next segment.
-        fs::write(standby.segment(9).with_extension("partial"), vec![0; SIZE / 2]).unwrap();
-        assert_eq!(flush(), end as u64);
+    let end = log.ends[150].next_multiple_of(SIZE);
+    assert_eq!(Standby::new((&log, log.ends[3]), (&log, end)).install_after(end), None);
+}
+
+#[test]
+fn only_status_updates_confirm_a_position() {
+    let message =
+        |kind: &[u8], body: &[u8]| [kind, &(body.len() as u32 + 4).to_be_bytes(), body].concat();
+    let update = |flushed: u64| {
+        let positions = [flushed + 8, flushed, 0, 0].map(u64::to_be_bytes).concat();
+        message(b"d", &[b"r", &positions[..], &[0]].concat())
+    };
+    let decoy = [&[b'x'; 17][..], &update(9 << 40)].concat();
+    let start = [message(b"", &decoy), message(b"Q", &decoy), message(b"c", b"")].concat();
+    let bytes = [start, update(1), update(3 << 32), update(0)].concat();
+    for size in 1..=bytes.len() {
+        let mut all = Confirmations::default();
+        assert_eq!(
+            bytes.chunks(size).map(|chunk| all.feed(chunk)).collect::<Vec<_>>().pop(),
+            Some(3 << 32)
+        );
     }
 }
 
@@ -175,16 +190,16 @@ fn loss_of_the_end_is_reported() {
         [|path| fs::remove_file(path).unwrap(), |path| fs::write(path, "").unwrap()];
     for lose in losses {
         let standby = Standby::new((&log, log.ends[3]), (&log, all));
-        let received = Received { folder: &standby.path("stream"), reached: all as u64 };
+        let received = Received { folder: &standby.path("stream"), confirmed: all as u64 };
         assert_eq!(check(standby.0.path(), "data", received).unwrap(), None);
         assert!(standby.has(&log, log.ends[3]), "the check has changed the copy");
         lose(standby.segment(4).with_extension("partial"));
-        assert_eq!(standby.install_after(all as u64).as_deref(), missing);
+        assert_eq!(standby.install_after(all).as_deref(), missing);
     }
     // The stream is rolled back by one record, which only a newer copy makes up for.
     for (copied, expected) in [(log.ends[3], missing), (all, None)] {
         let standby = Standby::new((&log, copied), (&log, earlier));
-        assert_eq!(standby.install_after(all as u64).as_deref(), expected);
+        assert_eq!(standby.install_after(all).as_deref(), expected);
     }
 }
 

@@ -75,8 +75,8 @@ impl CopyLocation {
         from: &HostId,
         log: &CopyLog,
     ) -> io::Result<Option<String>> {
-        let (folder, reached) = (&self.log(from, log.session), reached(own, from, log));
-        muster_postgres::check(&self.part(&log.volume), &log.path, Received { folder, reached })
+        let (folder, confirmed) = (&self.log(from, log.session), confirmed(own, from, log));
+        muster_postgres::check(&self.part(&log.volume), &log.path, Received { folder, confirmed })
     }
 
     /// Adds the streamed logs of a copy to the logs in its `parts`. Returns for each database why commits may be
@@ -90,7 +90,7 @@ impl CopyLocation {
         let logs = copy.logs.iter().filter(|(_, log)| parts.contains(&log.volume));
         logs.map(|(name, log)| {
             let (part, folder) = (self.part(&log.volume), &self.log(&copy.from, log.session));
-            let received = Received { folder, reached: reached(own, &copy.from, log) };
+            let received = Received { folder, confirmed: confirmed(own, &copy.from, log) };
             let install = || muster_postgres::install(&part, &log.path, received);
             Ok((name.clone(), change_copy((&self.root, &self.journal), &part, install)?))
         })
@@ -98,6 +98,6 @@ impl CopyLocation {
     }
 }
 
-fn reached(own: &HostSync, from: &HostId, log: &CopyLog) -> u64 {
+fn confirmed(own: &HostSync, from: &HostId, log: &CopyLog) -> u64 {
     own.log_end(from, log.session).map_or(0, |end| end.position)
 }

@@ -90,14 +90,14 @@ fn services(view: &ClusterView<'_>, (revision, plan): (&SealedRevision, &Plan)) 
         for (service, state) in states(view, (revision, &group), host) {
             let (state, standby, reason) = match state {
                 SyncState::InSync(standby) => (DatabaseState::InSync, Some(standby), None),
-                SyncState::Behind(_) if is_failing_over => {
-                    (DatabaseState::Behind, None, Some("its failover is not complete".to_owned()))
-                }
                 // The host's last report is out of date.
                 SyncState::CatchingUp(_) | SyncState::Behind(_)
                     if view.liveness(host) == Liveness::Dead =>
                 {
                     (DatabaseState::Behind, None, Some("the database's host is down".to_owned()))
+                }
+                SyncState::Behind(_) if is_failing_over => {
+                    (DatabaseState::Behind, None, Some("its failover is not complete".to_owned()))
                 }
                 SyncState::CatchingUp(standby) => (DatabaseState::CatchingUp, Some(standby), None),
                 SyncState::Behind(reason) => (DatabaseState::Behind, None, Some(reason)),

@@ -29,7 +29,7 @@ pub enum SyncEvent {
     Released(String, u64),
     /// A service gets no session, for this reason.
     Noted(String, SyncNote),
-    /// This host has flushed the log of another host's session up to a position.
+    /// This host has confirmed the log of another host's session up to a position.
     Received(LogEnd),
     /// This host cannot receive the log of another host's session, for this reason.
     Failed(HostId, u64, String),
@@ -190,13 +190,10 @@ fn apply(sync: &mut HostSync, event: SyncEvent) -> Option<SyncInput<HostId, Data
         SyncEvent::Released(name, id) => return Some(SyncInput::Released(name, id)),
         SyncEvent::Noted(name, note) => add_note(sync, name, note),
         SyncEvent::Received(end) => {
-            // A log that has shrunk is damaged, which only the earlier position shows.
-            let is_progress = |known: &LogEnd| {
-                known.position <= end.position && (end.is_final || !known.is_final)
-            };
-            if sync.log_end(&end.from, end.session).is_none_or(is_progress) {
-                sync.log_ends.retain(|it| (&it.from, it.session) != (&end.from, end.session));
-                sync.log_ends.push(end);
+            let mut all = sync.log_ends.iter_mut();
+            match all.find(|it| (&it.from, it.session) == (&end.from, end.session)) {
+                Some(known) => *known = end,
+                None => sync.log_ends.push(end),
             }
         }
         SyncEvent::Failed(host, id, reason) => {

@@ -77,7 +77,7 @@ pub struct CopyLog {
     pub path: String,
 }
 
-/// The position up to which a standby has flushed the log of a session.
+/// The position up to which a standby has confirmed the log of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     /// The host of the database.

@@ -123,8 +123,10 @@ fn log_that_was_rolled_back_blocks_the_failover() {
     let Session { writer, standby, .. } = &db.await_in_sync();
     let roll_back = save_log(&db, standby);
     db.await_commits();
+    // The receiver goes on with the deleted files, and confirms commits that no disk has.
     let stray = format!("{VOLUMES}/shop_data.standby/_data/shop_data/stray");
-    damage_while_agent_is_down(&db, (writer, standby), &format!("{roll_back} && touch {stray}"));
+    db.run_on(standby, &format!("{roll_back} && touch {stray}"));
+    db.cut_power(writer);
     let both = format!("have changed in name, size or time, and {END_IS_MISSING}");
     await_block(&db, standby, &both);
     assert!(db.run_on(standby, "MUSTER volume forget --dry-run --json shop_data").contains(&both));

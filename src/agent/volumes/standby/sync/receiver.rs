@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::net::UnixListener;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::relay;
 use super::shared::{POLL_INTERVAL, lock, report, until};
@@ -32,7 +34,7 @@ const FOLDER: &str = "/muster-wal";
 const LONG_LOG: u64 = 512 << 20;
 /// Least time between early updates.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_secs(20);
-/// Interval at which the end of a growing log is recorded. Each record is gossiped.
+/// Interval at which the confirmed position is recorded. Each change is gossiped.
 const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes of an error message.
 const MESSAGE_MAX: usize = 300;
@@ -69,18 +71,13 @@ pub(super) async fn run(cluster: &Cluster, from: &HostId, id: u64) {
     }
 }
 
-/// Stores how far a log has come, and returns that. Ignores failures, because a state disk that is full must not cost the
-/// database its standby.
-async fn record_end(
-    cluster: &Cluster,
-    order: &Incoming,
-    folder: &Path,
-    is_final: bool,
-) -> Option<u64> {
-    let folder = folder.to_owned();
-    let position = blocking(move || stream::flush(&folder)).await.ok()?;
-    let end = LogEnd { from: order.from.clone(), session: order.session.id, position, is_final };
-    report(&cluster.core, SyncEvent::Received(end)).await.ok().map(|()| position)
+/// Stores how far a log has been confirmed. Ignores failures, because a state disk that is full must not cost the database
+/// its standby.
+async fn record_end(cluster: &Cluster, order: &Incoming, confirmed: &AtomicU64, is_final: bool) {
+    let (from, session, position) =
+        (order.from.clone(), order.session.id, confirmed.load(Ordering::SeqCst));
+    let end = LogEnd { from, session, position, is_final };
+    _ = report(&cluster.core, SyncEvent::Received(end)).await;
 }
 
 /// Asks the other host to end its session.
@@ -116,17 +113,26 @@ async fn receive(
     let spec = spec(&order.session, &folder, image.map(|it| it.volumes).unwrap_or_default());
     let started = TOOL.start(cluster, spec, BTreeMap::new()).await;
     let mut container = started.map_err(|error| error.sentence())?;
+    let confirmed = Arc::new(AtomicU64::new(0));
     let relay = async {
-        if let Err(reason) = connect(cluster, order, &listener).await {
+        let mut connection =
+            std::pin::pin!(connect(cluster, order, &listener, Arc::clone(&confirmed)));
+        let result = loop {
+            match timeout(RECORD_INTERVAL, &mut connection).await {
+                Ok(result) => break result,
+                Err(_) => record_end(cluster, order, &confirmed, false).await,
+            }
+        };
+        if let Err(reason) = result {
             tracing::debug!(reason, "the log of PostgreSQL has ended");
         }
         // If the database has lost its disk, a takeover can begin before the session is over.
-        record_end(cluster, order, &folder, true).await;
+        record_end(cluster, order, &confirmed, true).await;
     };
     let problem = async {
         // Commits go on until the other host has released them.
         tokio::select! {
-            Err(reason) = watch(cluster, order, copy, &folder) => give_up(cluster, order, reason).await,
+            Err(reason) = watch(cluster, copy, &folder) => give_up(cluster, order, reason).await,
             () = cluster.sync.stopping.cancelled() => {
                 _ = report(&cluster.core, SyncEvent::Leaving(order.from.clone(), id)).await;
             }
@@ -143,10 +149,8 @@ async fn receive(
         std::future::pending::<()>().await;
     };
     tokio::select! { () = work => {}, () = end => {} }
-    if let Some(end) = record_end(cluster, order, &folder, true).await {
-        let end = format!("{:X}/{:X}", end >> 32, end as u32);
-        tracing::info!(from = %order.from, session = id, end, "recorded the end of a log");
-    }
+    record_end(cluster, order, &confirmed, true).await;
+    tracing::info!(from = %order.from, session = id, "recorded the end of a log");
     if let Err(error) = container.remove().await {
         tracing::warn!(%error, "cannot remove the container of a receiver");
     }
@@ -171,6 +175,7 @@ async fn connect(
     cluster: &Cluster,
     order: &Incoming,
     listener: &UnixListener,
+    confirmed: Arc<AtomicU64>,
 ) -> Result<(), String> {
     let socket = listener.accept().await.and_then(|(socket, _)| socket.into_std());
     let socket = socket.map_err(|error| error.to_string())?;
@@ -180,37 +185,26 @@ async fn connect(
     let header = encode(&StreamHeader::Wal { session: order.session.id });
     let opened = cluster.transport.open(&order.from, address, header).await;
     let link = opened.map_err(|error| error.to_string())?;
-    relay::for_receiver(cluster, socket, link).await.map_err(|error| error.to_string())
+    relay::for_receiver(cluster, socket, link, confirmed).await.map_err(|error| error.to_string())
 }
 
-/// Watches the files of a log, and records its end. Returns why they no longer protect commits, or must not grow.
-async fn watch(
-    cluster: &Cluster,
-    order: &Incoming,
-    copy: &str,
-    folder: &Path,
-) -> Result<Infallible, String> {
-    let (mut asked, mut recorded) = (Instant::now(), (0, Instant::now()));
-    let (mut reached, mut was_damaged) = (0, false);
+/// Watches the files of a log. Returns why they no longer protect commits, or must not grow.
+async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallible, String> {
+    let (mut asked, mut newest, mut was_damaged) = (Instant::now(), None, false);
     loop {
         sleep(POLL_INTERVAL).await;
         let path = folder.to_owned();
         let survey = blocking(move || stream::survey(&path)).await;
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
-        let is_damaged = survey.has_gap || survey.end < reached;
+        let last = survey.range.map(|(_, last)| last);
+        let is_damaged = survey.has_gap || last < newest;
         if is_damaged && was_damaged {
             return Err("a part of the log has been deleted".to_owned());
         }
         if survey.is_full {
             return Err(FULL.to_owned());
         }
-        (reached, was_damaged) = (reached.max(survey.end), is_damaged);
-        if reached > recorded.0
-            && recorded.1.elapsed() >= RECORD_INTERVAL
-            && let Some(end) = record_end(cluster, order, folder, false).await
-        {
-            recorded = (end, Instant::now());
-        }
+        (newest, was_damaged) = (newest.max(last), is_damaged);
         if survey.size > LONG_LOG && asked.elapsed() > UPDATE_INTERVAL_MIN {
             lock(&cluster.sync.long).insert(copy.to_owned());
             asked = Instant::now();

@@ -3,16 +3,20 @@
 
 use std::io;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::io::{
     AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional_with_sizes, copy_buf, join,
 };
 use tokio::time::timeout;
+use tokio_util::io::InspectReader;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::shared::Link;
 use crate::cluster::Cluster;
+use muster_postgres::Confirmations;
 
 /// How long a receiver may be silent before its session ends. Receivers report every second.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -61,15 +65,19 @@ pub(super) async fn for_server(cluster: &Cluster, socket: UnixStream, link: Link
     relay.await.unwrap_or_else(End::from)
 }
 
-/// Connects a receiver, until either side ends the connection.
+/// Connects a receiver, until either side ends the connection. Stores each position in `confirmed` before the server
+/// learns of it.
 pub(super) async fn for_receiver(
     cluster: &Cluster,
     socket: UnixStream,
     (send, receive): Link,
+    confirmed: Arc<AtomicU64>,
 ) -> io::Result<()> {
     let relay = run(cluster, async move {
-        let (mut socket, mut link) =
-            (tokio::net::UnixStream::from_std(socket)?, join(receive, send));
+        let mut confirmations = Confirmations::default();
+        let inspect = |bytes: &[u8]| confirmed.store(confirmations.feed(bytes), Ordering::SeqCst);
+        let mut socket = InspectReader::new(tokio::net::UnixStream::from_std(socket)?, inspect);
+        let mut link = join(receive, send);
         copy_bidirectional_with_sizes(&mut socket, &mut link, REPLY_BUFFER, LOG_BUFFER).await
     });
     relay.await.map(drop)
