@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::Folder;
@@ -16,6 +17,8 @@ const RESERVE_MAX: u64 = 2 << 30;
 pub struct Survey {
     /// Names of the oldest and of the newest segment.
     pub range: Option<(String, String)>,
+    /// Inode of the newest segment, unless that was being renamed.
+    pub newest_inode: Option<u64>,
     /// Size of the segments in bytes.
     pub size: u64,
     /// Whether a segment other than the oldest is missing.
@@ -32,6 +35,9 @@ pub fn survey(path: &Path) -> io::Result<Survey> {
     let files = names.iter().filter_map(|name| fs::symlink_metadata(folder.path().join(name)).ok());
     let sizes = Vec::from_iter(files.map(|file| file.len()));
     let range = segments.first().zip(segments.last());
+    let newest = names.iter().find(|name| segment_name(name) == segments.last().copied());
+    let newest =
+        range.and(newest).and_then(|name| fs::symlink_metadata(folder.path().join(name)).ok());
     let has_gap = range.zip(sizes.iter().copied().filter_map(segment_size).max()).is_some_and(
         |((oldest, newest), size)| {
             let [oldest, newest] = [oldest, newest].map(|name| parse_name(name, size));
@@ -43,6 +49,7 @@ pub fn survey(path: &Path) -> io::Result<Survey> {
     let [free, total] = [disk.f_bavail, disk.f_blocks].map(|n| n.saturating_mul(disk.f_frsize));
     Ok(Survey {
         range: range.map(|(oldest, newest)| ((*oldest).to_owned(), (*newest).to_owned())),
+        newest_inode: newest.map(|file| file.ino()),
         size: sizes.into_iter().fold(0, u64::saturating_add),
         has_gap,
         is_full: free < RESERVE_MAX.min(total / 10),

@@ -123,10 +123,8 @@ fn log_that_was_rolled_back_blocks_the_failover() {
     let Session { writer, standby, .. } = &db.await_in_sync();
     let roll_back = save_log(&db, standby);
     db.await_commits();
-    // The receiver goes on with the deleted files, and confirms commits that no disk has.
     let stray = format!("{VOLUMES}/shop_data.standby/_data/shop_data/stray");
-    db.run_on(standby, &format!("{roll_back} && touch {stray}"));
-    db.cut_power(writer);
+    damage_while_agent_is_down(&db, (writer, standby), &format!("{roll_back} && touch {stray}"));
     let both = format!("have changed in name, size or time, and {END_IS_MISSING}");
     await_block(&db, standby, &both);
     assert!(db.run_on(standby, "MUSTER volume forget --dry-run --json shop_data").contains(&both));
@@ -135,6 +133,21 @@ fn log_that_was_rolled_back_blocks_the_failover() {
     db.await_commits();
     assert!(!db.take_lost().is_empty(), "the rollback has lost no commit");
     db.await_event("`shop/db` may have lost data of any age");
+}
+
+#[test]
+fn log_that_is_replaced_under_the_receiver_ends_the_session() {
+    let rules = "sync: true, every: 1h, failover: auto";
+    let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
+    let session @ Session { standby, .. } = &db.await_in_sync();
+    let roll_back = save_log(&db, standby);
+    db.await_commits();
+    db.run_on(standby, &roll_back);
+    wait_for("the standby gives the log up", LONG_TIMEOUT, || {
+        db.output_of(standby, "agent").contains("has been deleted or replaced")
+    });
+    wait_for("the session has ended", LONG_TIMEOUT, || db.has_ended(session));
+    db.assert_survives_power_cut();
 }
 
 /// The standby fails first, so it cannot record where the log ends.

@@ -190,16 +190,19 @@ async fn connect(
 
 /// Watches the files of a log. Returns why they no longer protect commits, or must not grow.
 async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallible, String> {
-    let (mut asked, mut newest, mut was_damaged) = (Instant::now(), None, false);
+    let (mut asked, mut newest, mut inode, mut was_damaged) = (Instant::now(), None, None, false);
     loop {
         sleep(POLL_INTERVAL).await;
         let path = folder.to_owned();
         let survey = blocking(move || stream::survey(&path)).await;
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
         let last = survey.range.map(|(_, last)| last);
-        let is_damaged = survey.has_gap || last < newest;
+        inode = inode.filter(|_| last <= newest).or(survey.newest_inode);
+        // The receiver would go on writing to the file that it has open.
+        let is_replaced = survey.newest_inode.is_some_and(|found| Some(found) != inode);
+        let is_damaged = survey.has_gap || last < newest || is_replaced;
         if is_damaged && was_damaged {
-            return Err("a part of the log has been deleted".to_owned());
+            return Err("a part of the log has been deleted or replaced".to_owned());
         }
         if survey.is_full {
             return Err(FULL.to_owned());
