@@ -38,7 +38,7 @@ impl PendingTakeovers {
         Self { report: report.unwrap_or_default(), takeovers, waived }
     }
 
-    /// Returns everything that is wrong with one part of a standby copy, and that no user has accepted.
+    /// Returns the unwaived damage to one part of a standby copy.
     pub(crate) async fn check_part(
         &self,
         host: &impl Host,
@@ -94,7 +94,7 @@ impl PendingTakeovers {
 }
 
 /// Fails with the remedy if there is any damage, keyed by volume.
-pub(crate) async fn refuse(
+pub(crate) async fn fail_if_damaged(
     host: &impl Host,
     mut all: BTreeMap<String, Vec<Damage>>,
 ) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::damage::{PendingTakeovers, missing, refuse};
+use crate::damage::{PendingTakeovers, fail_if_damaged, missing};
 use crate::host::{Content, Host, Place, request};
 use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
@@ -99,7 +99,7 @@ pub(crate) async fn install(
     for name in promotion.volumes.values().map(|spec| &spec.name) {
         damage.insert(name.clone(), pending.check_fallback(host, &promotion.copy, name).await?);
     }
-    refuse(host, damage).await?;
+    fail_if_damaged(host, damage).await?;
     for (key, spec) in &promotion.volumes {
         let name = &spec.name;
         if let Some(old) = find_aside(host, name, fallback).await? {
@@ -121,7 +121,7 @@ pub(crate) async fn install(
         }
         let is_missing = !host.exists(name).await? || host.lacks_disk(name).await?;
         if is_missing && !pending.waived.contains(name) {
-            return refuse(host, missing([name])).await;
+            return fail_if_damaged(host, missing([name])).await;
         }
         tracing::info!(volume = name, "the volume failed over to its files from before the move");
     }

@@ -1,13 +1,13 @@
 //! Completes a blocked takeover with the old host's originals.
 //!
-//! No container starts before the takeover is complete, and the last write completes it. So after a crash, the services
-//! still wait and the recovery can be repeated.
+//! Containers wait for the takeover, which only the last write completes. A crash therefore leaves the services blocked,
+//! and the recovery is safe to retry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::damage::{PendingTakeovers, promotions};
 use crate::host::{Host, Place, request};
-use crate::takeover::{begin, install, remove_partial_copy};
+use crate::takeover::{install, lock_pending, remove_partial_copy};
 use muster_docker::CreateVolume;
 use muster_logic::core::StandbyEvent;
 use muster_logic::host::operation::StandbyPromotion;
@@ -32,7 +32,7 @@ pub async fn complete(host: &impl Host, staged: &BTreeMap<String, String>) -> Re
         let has_volume = |it: &StandbyPromotion| it.volumes.values().any(|spec| spec.name == *name);
         let index = promotions.iter().position(|(_, it)| has_volume(it));
         let volume = name.clone();
-        let found = host.query(move |core| describe(&core.view(), &volume)).await?;
+        let found = host.query(move |core| pending_volume(&core.view(), &volume)).await?;
         let (request, takeover) = found.ok_or_else(|| ENDED.to_owned())?;
         sets.entry((index, takeover)).or_default().push(request);
     }
@@ -44,7 +44,10 @@ pub async fn complete(host: &impl Host, staged: &BTreeMap<String, String>) -> Re
 }
 
 /// Returns the volume to create, and the number and time of its pending takeover.
-fn describe(view: &ClusterView<'_>, name: &str) -> Option<(CreateVolume, (u64, WallSeconds))> {
+fn pending_volume(
+    view: &ClusterView<'_>,
+    name: &str,
+) -> Option<(CreateVolume, (u64, WallSeconds))> {
     let app = awaits_takeover(view, name, view.me)?;
     let (key, spec) = last_run(view, app)?.data_spec(name)?;
     let takeover = incoming_takeover(view, app, name)?;
@@ -67,9 +70,9 @@ async fn complete_set(
     let is_pending = |(_, pending): &(_, PendingTakeovers)| {
         originals.iter().all(|name| pending.takeovers.get(name).map(|it| it.number) == Some(number))
     };
-    let begun = begin(host, &volumes, copy.as_ref(), number).await?;
-    let (_locks, pending) = begun.filter(is_pending).ok_or_else(|| ENDED.to_owned())?;
-    // The originals have the time of the takeover in their names, and nothing else may pass for them.
+    let locked = lock_pending(host, &volumes, copy.as_ref(), number).await?;
+    let (_locks, pending) = locked.filter(is_pending).ok_or_else(|| ENDED.to_owned())?;
+    // The originals are named after the takeover's timestamp, so other local copies need a later one.
     let now = host.now().await.max(WallSeconds(at.0 + 1));
     if let Some((app, mut rest)) = promotion {
         rest.volumes.retain(|_, spec| !originals.contains(&spec.name));
@@ -78,7 +81,7 @@ async fn complete_set(
     for volume in requests {
         let name = &volume.spec.name;
         remove_partial_copy(host, volume).await?;
-        vacate(host, name, now).await?;
+        set_existing_aside(host, name, now).await?;
         host.create(volume).await?;
         host.rename(Place::Volume(&staged[name]), name).await?;
         host.adopt(name).await?;
@@ -92,7 +95,7 @@ async fn complete_set(
 }
 
 /// Sets aside stale data, or what an earlier attempt has installed. A folder that muster does not manage stays.
-async fn vacate(host: &impl Host, name: &str, at: WallSeconds) -> Result<(), Failure> {
+async fn set_existing_aside(host: &impl Host, name: &str, at: WallSeconds) -> Result<(), Failure> {
     if !is_path_name(name) {
         return host.make_room(name, Reason::Replaced, at).await;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::damage::{PendingTakeovers, missing, refuse};
+use crate::damage::{PendingTakeovers, fail_if_damaged, missing};
 use crate::host::{Content, Host, Place, StoredCopy, request};
 use crate::{LOCK_TIMEOUT, fallback, retire};
 use muster_docker::CreateVolume;
@@ -27,7 +27,7 @@ pub async fn complete(
     let names: BTreeSet<String> =
         promotion.volumes.values().map(|spec| spec.name.clone()).collect();
     let Some((_locks, pending)) =
-        begin(host, &names, Some(&promotion.copy), promotion.number).await?
+        lock_pending(host, &names, Some(&promotion.copy), promotion.number).await?
     else {
         return Ok(());
     };
@@ -39,7 +39,7 @@ pub async fn complete(
 }
 
 /// Locks the volumes of a takeover and their copy. Returns `None` if the takeover is already complete.
-pub(crate) async fn begin<H: Host>(
+pub(crate) async fn lock_pending<H: Host>(
     host: &H,
     volumes: &BTreeSet<String>,
     copy: Option<&String>,
@@ -98,7 +98,7 @@ pub(crate) async fn install(
     }
     let names = || promotion.volumes.values().map(|spec| &spec.name);
     let Some(stored) = host.stored_copy(copy).await? else {
-        return refuse(host, missing(names())).await;
+        return fail_if_damaged(host, missing(names())).await;
     };
     let (mut installed, mut damaged, mut damage) =
         (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
@@ -107,7 +107,7 @@ pub(crate) async fn install(
             .insert(name.clone(), pending.check_part(host, (copy, &stored), (name, number)).await?);
     }
     // Nothing changes until each part is intact, or a user has accepted its loss.
-    refuse(host, damage).await?;
+    fail_if_damaged(host, damage).await?;
     for name in names().filter(|name| !stored.present.contains(*name)) {
         if pending.is_installed(host, copy, (name, number)).await? {
             installed.insert(name);

@@ -1,18 +1,18 @@
-//! Reads how far a receiver has confirmed the log, from the bytes that it sends to its server.
+//! Extracts the flush position from a receiver's status updates.
 //!
-//! The files of the log cannot answer that, because they may have been rolled back since.
+//! The segment files are not a reliable source for it, because they may have been rolled back.
 
 /// The start of a standby status update: a `CopyData` message of 38 bytes, of the kind `r`.
 const STATUS_UPDATE: &[u8] = b"d\0\0\0\x26r";
-/// Bytes up to the end of the flushed position in a status update, which follows the written one.
+/// Length of a status update through its flush position, which follows the write position.
 const HEAD_MAX: usize = STATUS_UPDATE.len() + 16;
 
-/// Follows the messages of one connection. Uses constant memory, whatever the receiver sends.
+/// Incremental parser for one connection. Uses constant memory regardless of the input.
 #[derive(Debug)]
 pub struct Confirmations {
     /// The start of the current message.
     head: Vec<u8>,
-    /// Bytes that are left of the previous message.
+    /// Bytes of the previous message still to skip.
     n_skipped: u64,
     flushed: u64,
 }

@@ -7,7 +7,7 @@ const MESSAGE_MAX: usize = 600;
 pub fn shorten(message: &str) -> String {
     let Some((end, _)) = message.char_indices().nth(MESSAGE_MAX) else { return message.to_owned() };
     let kept = &message[..end];
-    // A single long word is no name.
+    // Cut inside a very long word rather than drop most of the message.
     let end = kept.rfind(' ').filter(|space| *space > end / 2).unwrap_or(end);
     format!("{} …", &kept[..end])
 }

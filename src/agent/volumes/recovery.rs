@@ -73,7 +73,7 @@ impl Agent {
     }
 }
 
-/// Refuses anything but the originals while a takeover is pending. Its services would start on a mix.
+/// Accepts only the originals while a takeover is pending, so that services never start on mixed data.
 fn check_original(name: &str, is_on_old_host: bool, set: &PendingSet) -> Result<(), ApiError> {
     if is_on_old_host && set.originals.values().any(|copy| copy == name) {
         return Ok(());

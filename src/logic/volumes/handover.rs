@@ -84,8 +84,8 @@ fn is_superseded(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
     lost_to(view, volume, host).is_some_and(|to| view.has_volume(to, volume))
 }
 
-/// Returns the other host that has a volume after the takeover with this number. The plan of an app that is down may only
-/// know earlier takeovers, and after a partition, the winning plan may know none.
+/// Returns the host that got a volume from this one in takeover `number`. Ignores the stale plans of apps that are down,
+/// and includes rival plans, because the winner after a partition may lack the takeover.
 pub(crate) fn host_after_takeover<'a>(
     view: &ClusterView<'a>,
     volume: &str,

@@ -20,8 +20,7 @@ pub struct HostSync {
     pub notes: BTreeMap<String, SyncNote>,
     /// The sessions of other hosts whose log the host cannot receive: host, id and reason.
     pub failures: Vec<(HostId, u64, String)>,
-    /// How far the host has received the logs of other hosts. The cluster keeps this, so it survives a rollback of the
-    /// disk with the log.
+    /// The confirmed position of each log that the host receives. Gossiped, so it survives a rollback of the log's disk.
     pub log_ends: Vec<LogEnd>,
     /// The entries in `failures` that were caused by a planned agent restart.
     pub restarts: BTreeSet<(HostId, u64)>,

@@ -26,7 +26,7 @@ pub struct Outcomes {
     databases: BTreeMap<String, Recovery>,
     /// The volumes that started on a copy from which files were missing.
     incomplete: BTreeSet<String>,
-    /// Whether all volumes continue from the old host's originals.
+    /// Whether every volume was recovered from the old host.
     pub(crate) is_recovered: bool,
     is_pending: bool,
 }

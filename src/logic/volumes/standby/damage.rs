@@ -119,7 +119,7 @@ pub fn is_waived(view: &ClusterView<'_>, name: &str, takeover: &Takeover) -> boo
     waived == Some(&(takeover.number, takeover.at))
 }
 
-/// Returns true if a takeover has ended with the old host's original of a volume instead of its copy.
+/// Returns true if a takeover used the volume recovered from the old host instead of the standby copy.
 pub fn is_recovered(view: &ClusterView<'_>, name: &str, takeover: &Takeover) -> bool {
     let recovered = view.state.standbys_of(&takeover.host).and_then(|it| it.recovered.get(name));
     recovered == Some(&(takeover.number, takeover.at))

@@ -22,8 +22,7 @@ fn switch_segments(db: &Database, n_segments: usize) {
     }
 }
 
-/// Cuts the power of the writer, and changes the standby's disk while its agent is down, so that only the takeover can
-/// detect the damage.
+/// Powers off the writer and damages the standby's disk while its agent is down, so only the takeover can detect it.
 fn damage_while_agent_is_down(db: &Database, (writer, standby): (&str, &str), script: &str) {
     let n_ends = || db.output_of(standby, "agent").matches("recorded the end of a log").count();
     let before = n_ends();
@@ -36,14 +35,14 @@ fn damage_while_agent_is_down(db: &Database, (writer, standby): (&str, &str), sc
 
 /// Waits until `ps` says why the database does not start.
 #[track_caller]
-fn await_block(db: &Database, standby: &str, reason: &str) {
+fn await_blocked_failover(db: &Database, standby: &str, reason: &str) {
     wait_for(reason, LONG_TIMEOUT, || {
         db.shell(standby, &db.folder, "MUSTER ps --json").stdout.contains(reason)
     });
     assert!(db.containers(standby, "db").is_empty(), "it has started without its commits");
 }
 
-/// Saves the log that a standby has received so far. Returns a script that rolls the log back to that.
+/// Snapshots a standby's log, and returns a script that restores the snapshot.
 fn save_log(db: &Database, standby: &str) -> String {
     let save = format!("mkdir -p /srv/old && cp -a {RECEIVED}/. /srv/old");
     // A segment can be pruned meanwhile.
@@ -68,9 +67,13 @@ fn missing_segment_blocks_the_failover_until_its_loss_is_accepted() {
         (&session.writer, standby),
         &format!("mv {earlier} {newest} /srv"),
     );
-    await_block(&db, standby, END_IS_MISSING);
+    await_blocked_failover(&db, standby, END_IS_MISSING);
     db.run_on(standby, &format!("mv /srv/*.partial {newest}"));
-    await_block(&db, standby, "commits of `shop/db` are missing (the log is damaged or has a gap");
+    await_blocked_failover(
+        &db,
+        standby,
+        "commits of `shop/db` are missing (the log is damaged or has a gap",
+    );
 
     db.run_on(standby, "MUSTER volume forget --yes shop_data");
     db.await_commits();
@@ -126,7 +129,7 @@ fn log_that_was_rolled_back_blocks_the_failover() {
     let stray = format!("{VOLUMES}/shop_data.standby/_data/shop_data/stray");
     damage_while_agent_is_down(&db, (writer, standby), &format!("{roll_back} && touch {stray}"));
     let both = format!("have changed in name, size or time, and {END_IS_MISSING}");
-    await_block(&db, standby, &both);
+    await_blocked_failover(&db, standby, &both);
     assert!(db.run_on(standby, "MUSTER volume forget --dry-run --json shop_data").contains(&both));
 
     db.run_on(standby, "MUSTER volume forget --yes shop_data");
@@ -152,7 +155,7 @@ fn log_that_is_replaced_under_the_receiver_ends_the_session() {
 
 /// The standby fails first, so it cannot record where the log ends.
 #[test]
-fn unverified_log_does_not_pass_for_complete() {
+fn unverified_log_is_not_reported_as_complete() {
     let db = Database::start(Setup::THREE_HOSTS);
     let Session { writer, standby, .. } = &db.await_in_sync();
     // Otherwise, the writer could end the session before it fails.

@@ -34,7 +34,7 @@ const FOLDER: &str = "/muster-wal";
 const LONG_LOG: u64 = 512 << 20;
 /// Least time between early updates.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_secs(20);
-/// Interval at which the confirmed position is recorded. Each change is gossiped.
+/// How often to record the confirmed position. Every change causes gossip traffic.
 const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of bytes of an error message.
 const MESSAGE_MAX: usize = 300;
@@ -126,7 +126,7 @@ async fn receive(
         if let Err(reason) = result {
             tracing::debug!(reason, "the log of PostgreSQL has ended");
         }
-        // If the database has lost its disk, a takeover can begin before the session is over.
+        // Record this now: if the database's disk has failed, a takeover can start before the session ends.
         record_end(cluster, order, &confirmed, true).await;
     };
     let problem = async {
@@ -198,7 +198,7 @@ async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallibl
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
         let last = survey.range.map(|(_, last)| last);
         inode = inode.filter(|_| last <= newest).or(survey.newest_inode);
-        // The receiver would go on writing to the file that it has open.
+        // If the segment is replaced, the receiver keeps writing to the unlinked file.
         let is_replaced = survey.newest_inode.is_some_and(|found| Some(found) != inode);
         let is_damaged = survey.has_gap || last < newest || is_replaced;
         if is_damaged && was_damaged {
