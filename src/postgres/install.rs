@@ -42,7 +42,16 @@ pub fn install(volume: &Path, path: &str, log: Received<'_>) -> io::Result<Optio
 ///
 /// If a disk fails.
 pub fn check(volume: &Path, path: &str, log: Received<'_>) -> io::Result<Option<String>> {
-    with_log(volume, path, log, |log| log.read()?.result())
+    with_log(volume, path, log, |log| log.read(Stream::Ended)?.result())
+}
+
+/// Like [`check`], for a log that is still being received. Ignores whatever follows the confirmed position.
+///
+/// # Errors
+///
+/// If a disk fails.
+pub fn check_live(volume: &Path, path: &str, log: Received<'_>) -> io::Result<Option<String>> {
+    with_log(volume, path, log, |log| log.read(Stream::Live)?.result())
 }
 
 fn with_log(
@@ -84,6 +93,13 @@ struct Log {
     /// Where recovery of the copy begins.
     redo: u64,
     is_shut_down: bool,
+}
+
+/// Whether the receiver is still writing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stream {
+    Live,
+    Ended,
 }
 
 /// What a stream adds to a copy.
@@ -129,7 +145,7 @@ impl Log {
     }
 
     fn install(&self) -> io::Result<()> {
-        let (size, found) = (self.layout.segment_size, self.read()?);
+        let (size, found) = (self.layout.segment_size, self.read(Stream::Ended)?);
         let (start, end) = (found.copied.start, found.last.end);
         if end > found.copied.end {
             // In this order, each step leaves a longer beginning of the log.
@@ -138,14 +154,14 @@ impl Log {
         found.result()
     }
 
-    fn read(&self) -> io::Result<Continuation> {
+    fn read(&self, stream: Stream) -> io::Result<Continuation> {
         let mut reader = Reader::new(self.layout, self.redo, |segment| self.own_segment(segment));
         let mut copied = None;
         while let Some(record) = reader.next()? {
             copied = Some(record);
         }
         let copied = copied.ok_or_else(|| damage("the copy's own log has no checkpoint"))?;
-        let (last, problem) = self.follow(copied)?;
+        let (last, problem) = self.follow(copied, stream)?;
         if last.end > copied.end && self.is_shut_down {
             return Err(damage("the log is from after the server in the copy was shut down"));
         }
@@ -164,7 +180,7 @@ impl Log {
 
     /// Reads the log as recovery would with the stream's segments. Returns its last record, and what is wrong with the
     /// log.
-    fn follow(&self, copied: Record) -> io::Result<(Record, Option<String>)> {
+    fn follow(&self, copied: Record, stream: Stream) -> io::Result<(Record, Option<String>)> {
         let first = copied.start / self.layout.segment_size;
         let open = |segment| match self.streamed_segment(segment)?.filter(|_| segment >= first) {
             Some(file) => Ok(Some(file)),
@@ -180,6 +196,12 @@ impl Log {
             last = record;
         }
         let (position, size) = (reader.position, self.layout.segment_size);
+        // The receiver may be in the middle of writing a record that ends after the confirmed position.
+        let is_verified =
+            position > self.confirmed || position == self.confirmed && !reader.is_corrupt;
+        if stream == Stream::Live && is_verified {
+            return Ok((last, None));
+        }
         // What follows the end of the copy's own log is arbitrary.
         let is_corrupt = reader.is_corrupt && self.streamed_segment(position / size)?.is_some();
         if is_corrupt || self.continues_after(position)? {

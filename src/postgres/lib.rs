@@ -13,7 +13,7 @@ mod wal;
 
 pub use self::confirmations::Confirmations;
 pub use self::folder::Folder;
-pub use self::install::{Received, check, install};
+pub use self::install::{Received, check, check_live, install};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::server::Server;
 use crate::wal::{Layout, PAGE_SIZE};
-use crate::{Confirmations, Received, check, install, stream};
+use crate::{Confirmations, Received, check, check_live, install, stream};
 
 const SIZE: usize = 1 << 20;
 const LAYOUT: Layout = Layout { system: 7, timeline: 1, segment_size: SIZE as u64 };
@@ -106,6 +106,12 @@ impl Standby {
         installed
     }
 
+    fn check_live(&self, confirmed: usize) -> Option<String> {
+        let confirmed = confirmed.next_multiple_of(8) as u64;
+        check_live(self.0.path(), "data", Received { folder: &self.path("stream"), confirmed })
+            .unwrap()
+    }
+
     fn has(&self, log: &Log, end: usize) -> bool {
         let (folder, expected) = (self.path("data/pg_wal"), log.segments(end));
         fs::read_dir(&folder).unwrap().count() == expected.len()
@@ -119,6 +125,7 @@ fn longer_of_copy_and_stream_counts() {
     let ends = [3, 140, 150, 151, log.ends.len() - 1].map(|n| log.ends[n]);
     for (copied, streamed) in ends.iter().flat_map(|one| ends.map(|other| (*one, other))) {
         let standby = Standby::new((&log, copied), (&log, streamed));
+        assert_eq!(standby.check_live(streamed), None, "{copied} {streamed}");
         let results = [standby.install_after(streamed.next_multiple_of(8)), standby.install()];
         assert_eq!(results, [None, None], "{copied} {streamed}");
         assert!(standby.has(&log, copied.max(streamed)), "{copied} {streamed}");
@@ -130,7 +137,7 @@ fn record_that_was_cut_off_is_no_damage() {
     let log = Log::new(1);
     for cut in [2 * SIZE, 4 * SIZE + 3 * PAGE_SIZE as usize] {
         let standby = Standby::new((&log, log.ends[3]), (&log, cut));
-        assert_eq!(standby.install_after(cut), None);
+        assert_eq!([standby.check_live(cut), standby.install_after(cut)], [None, None]);
         assert!(standby.has(&log, *log.ends.iter().rfind(|end| **end <= cut).unwrap()));
     }
 }
@@ -140,9 +147,8 @@ fn gap_or_damage_is_reported_and_what_precedes_it_is_kept() {
     let log = Log::new(1);
     let (all, before) = (log.bytes.len(), |at| *log.ends.iter().rfind(|end| **end <= at).unwrap());
     let standby = Standby::new((&log, log.ends[3]), (&log, all));
-    assert!(!stream::survey(&standby.path("stream")).unwrap().has_gap);
     fs::remove_file(standby.segment(3)).unwrap();
-    assert!(stream::survey(&standby.path("stream")).unwrap().has_gap);
+    assert!(standby.check_live(all).unwrap().contains("has a gap"));
     assert!(standby.install().unwrap().contains("has a gap"));
     assert!(standby.has(&log, before(3 * SIZE)));
 
@@ -152,6 +158,20 @@ fn gap_or_damage_is_reported_and_what_precedes_it_is_kept() {
         let standby = Standby::new((&log, log.ends[3]), (&damaged, all));
         assert!(standby.install().unwrap().contains("is damaged"));
         assert!(standby.has(&log, before(flipped)));
+    }
+}
+
+#[test]
+fn damage_to_a_live_log_counts_up_to_the_confirmed_position() {
+    let log = Log::new(1);
+    for n in [4, 200, log.ends.len() - 1] {
+        let mut damaged = Log::new(1);
+        damaged.bytes[log.ends[n] - 1] ^= 4;
+        let standby = Standby::new((&log, log.ends[3]), (&damaged, log.bytes.len()));
+        assert_eq!(standby.check_live(log.ends[n - 1]), None, "{n}");
+        for confirmed in [log.ends[n], log.bytes.len()] {
+            assert!(standby.check_live(confirmed).unwrap().contains("is damaged"), "{n}");
+        }
     }
 }
 
@@ -194,6 +214,7 @@ fn loss_of_the_end_is_reported() {
         assert_eq!(check(standby.0.path(), "data", received).unwrap(), None);
         assert!(standby.has(&log, log.ends[3]), "the check has changed the copy");
         lose(standby.segment(4).with_extension("partial"));
+        assert_eq!(standby.check_live(all).as_deref(), missing);
         assert_eq!(standby.install_after(all).as_deref(), missing);
     }
     // The stream is rolled back by one record, which only a newer copy makes up for.

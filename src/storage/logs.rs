@@ -43,8 +43,8 @@ impl CopyLocation {
             if_exists(fs::read_dir(self.journal.with_file_name(LOGS)))?.into_iter().flatten()
         {
             let folder = entry?.path();
-            let range = if_exists(stream::survey(&folder))?.and_then(|survey| survey.range);
-            ends.insert(folder, range.map(|(_, newest)| newest).unwrap_or_default());
+            let newest = if_exists(stream::survey(&folder))?.and_then(|survey| survey.newest);
+            ends.insert(folder, newest.unwrap_or_default());
         }
         Ok(ends)
     }
@@ -77,6 +77,17 @@ impl CopyLocation {
     ) -> io::Result<Option<String>> {
         let (folder, confirmed) = (&self.log(from, log.session), confirmed(own, from, log));
         muster_postgres::check(&self.part(&log.volume), &log.path, Received { folder, confirmed })
+    }
+
+    /// Returns why a log that is still being received lacks commits before the position `confirmed`.
+    pub fn check_live_log(
+        &self,
+        from: &HostId,
+        log: &CopyLog,
+        confirmed: u64,
+    ) -> io::Result<Option<String>> {
+        let received = Received { folder: &self.log(from, log.session), confirmed };
+        muster_postgres::check_live(&self.part(&log.volume), &log.path, received)
     }
 
     /// Adds the streamed logs of a copy to the logs in its `parts`. Returns for each database why commits may be

@@ -123,6 +123,14 @@ def journey_with_sync(machines: Machines) -> None:
     sync.recover_from_lost_log(app)
 
 
+def journey_with_witness(machines: Machines) -> None:
+    """Gitea with a synchronous copy on two machines. Its preferred host fails twice."""
+    app = Gitea(machines)
+    sync.protect(machines, "--witness", "/mnt/nas")
+    sync.return_to_preferred_host(app)
+    sync.fail_over(app)
+
+
 def main() -> None:
     # Exit through Python, so that the machines are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -151,6 +159,9 @@ def main() -> None:
             journey_with_sync(machines)
         else:
             journey(machines, [APPS[name](machines) for name in names])
+    if arguments.sync:
+        with Machines(muster, results / "pair", numbers=(1, 2)) as machines:
+            journey_with_witness(machines)
     print("journeys: all passed")
 
 

@@ -15,8 +15,8 @@ N_ISSUES = 10
 RECOVERY = re.compile(r"`muster volume recover (\S+)`")
 
 
-def protect(machines: Machines) -> None:
-    options = ["--sync", "--failover", "auto", "--every", "1m", "--yes", "--detach"]
+def protect(machines: Machines, *more: str) -> None:
+    options = ["--sync", "--failover", "auto", "--every", "1m", "--yes", "--detach", *more]
     machines.muster(machines.results, "volume", "protect", *options).success("volume protect")
 
 
@@ -50,9 +50,13 @@ def issue_titles(app: Gitea) -> set[str]:
     return {issue["title"] for issue in app.query(ISSUES)}
 
 
-def check_data(app: Gitea, titles: set[str]) -> None:
+def await_issues(app: Gitea, titles: set[str]) -> None:
     eventually("gitea answers", lambda: app.machines.curl(f"http://{app.server}{ISSUES}").code == 0)
     check(issue_titles(app) == titles, "gitea has all issues on another machine")
+
+
+def check_data(app: Gitea, titles: set[str]) -> None:
+    await_issues(app, titles)
     check(app.read() == {"first", "second"}, "it has its repositories")
     await_in_sync(app)
 
@@ -79,4 +83,22 @@ def recover_from_lost_log(app: Gitea) -> None:
     machines.control("boot", writer).success(f"boot m{writer}")
     eventually("`ps` names the recovery", lambda: RECOVERY.search(status()))
     app.muster("volume", "recover", "--yes", RECOVERY.findall(status())[0])
+    check_data(app, titles)
+
+
+def return_to_preferred_host(app: Gitea) -> None:
+    """Installs Gitea on the second machine, which then fails and comes back."""
+    machines = app.machines
+    app.copy_project()
+    app.edit("compose.yaml", "  db:\n", "  db:\n    x-preferred-host: {name: m2, after: 1m}\n")
+    app.install()
+    app.write("first")
+    app.muster("volume", "protect")
+    writer, _, titles = cut_power_after_writes(app)
+    check(writer == 2, "it has started on its preferred host")
+    await_issues(app, titles)
+    app.write("second")
+    machines.control("boot", writer).success(f"boot m{writer}")
+    eventually("the data has moved back", lambda: re.search("moved .* back to `m2`", app.muster("events")))
+    check(machine_with(machines, "muster.service=db") == writer, "it is back on its preferred host")
     check_data(app, titles)

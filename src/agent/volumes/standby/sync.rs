@@ -5,6 +5,7 @@
 
 mod receiver;
 mod relay;
+mod scrub;
 mod sender;
 mod server;
 pub(crate) mod shared;

@@ -139,17 +139,23 @@ fn log_that_was_rolled_back_blocks_the_failover() {
 }
 
 #[test]
-fn log_that_is_replaced_under_the_receiver_ends_the_session() {
+fn log_that_is_damaged_under_the_receiver_ends_the_session() {
     let rules = "sync: true, every: 1h, failover: auto";
     let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
-    let session @ Session { standby, .. } = &db.await_in_sync();
-    let roll_back = save_log(&db, standby);
-    db.await_commits();
-    db.run_on(standby, &roll_back);
-    wait_for("the standby gives the log up", LONG_TIMEOUT, || {
-        db.output_of(standby, "agent").contains("has been deleted or replaced")
-    });
-    wait_for("the session has ended", LONG_TIMEOUT, || db.has_ended(session));
+    let newest = |standby: &str| segments(&db, standby).pop().expect("the log has a segment");
+    let damages: [&dyn Fn(&str) -> String; 2] = [&|standby| save_log(&db, standby), &|standby| {
+        format!("dd if=/dev/zero of={} bs=1M count=16 conv=notrunc", newest(standby))
+    }];
+    for damage in damages {
+        let session @ Session { standby, .. } = &db.await_in_sync();
+        let n_failures =
+            || db.output_of(standby, "agent").matches("cannot receive the log").count();
+        let (script, before) = (damage(standby), n_failures());
+        db.await_commits();
+        db.run_on(standby, &script);
+        wait_for("the standby gives the log up", LONG_TIMEOUT, || n_failures() > before);
+        wait_for("the session has ended", LONG_TIMEOUT, || db.has_ended(session));
+    }
     db.assert_survives_power_cut();
 }
 

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::relay;
 use super::shared::{POLL_INTERVAL, lock, report, until};
+use super::{relay, scrub};
 use crate::cluster::Cluster;
 use crate::containers::tool::{Tool, ToolContainer};
 use crate::rpc::{StreamHeader, encode};
@@ -106,7 +107,8 @@ async fn receive(
     let location = CopyLocation::find(&cluster.storage, copy).await?.ok_or("it has no copy")?;
     let (from, id) = (order.from.clone(), *id);
     lock(&cluster.sync.active).insert(log.insert(location.log(&from, id)).clone());
-    let (folder, listener) = blocking(move || listen(location.create_log(&from, id)?)).await?;
+    let at = location.clone();
+    let (folder, listener) = blocking(move || listen(at.create_log(&from, id)?)).await?;
     let listener = UnixListener::from_std(listener).map_err(|error| error.to_string())?;
     cluster.fetch_image(&database.image, PullPolicy::Missing).await?;
     let image = cluster.engine.image(&database.image).await.map_err(|error| error.sentence())?;
@@ -114,6 +116,7 @@ async fn receive(
     let started = TOOL.start(cluster, spec, BTreeMap::new()).await;
     let mut container = started.map_err(|error| error.sentence())?;
     let confirmed = Arc::new(AtomicU64::new(0));
+    let disconnected = CancellationToken::new();
     let relay = async {
         let mut connection =
             std::pin::pin!(connect(cluster, order, &listener, Arc::clone(&confirmed)));
@@ -123,6 +126,7 @@ async fn receive(
                 Err(_) => record_end(cluster, order, &confirmed, false).await,
             }
         };
+        disconnected.cancel();
         if let Err(reason) = result {
             tracing::debug!(reason, "the log of PostgreSQL has ended");
         }
@@ -130,8 +134,12 @@ async fn receive(
         record_end(cluster, order, &confirmed, true).await;
     };
     let problem = async {
+        // From the end of the connection on, a takeover may change the copy. It checks the log itself.
+        let damage = scrub::run(cluster, (copy, &location), order, &confirmed);
+        let damage = disconnected.run_until_cancelled(damage);
         // Commits go on until the other host has released them.
         tokio::select! {
+            Some(reason) = damage => give_up(cluster, order, reason).await,
             Err(reason) = watch(cluster, copy, &folder) => give_up(cluster, order, reason).await,
             () = cluster.sync.stopping.cancelled() => {
                 _ = report(&cluster.core, SyncEvent::Leaving(order.from.clone(), id)).await;
@@ -188,26 +196,17 @@ async fn connect(
     relay::for_receiver(cluster, socket, link, confirmed).await.map_err(|error| error.to_string())
 }
 
-/// Watches the files of a log. Returns why they no longer protect commits, or must not grow.
+/// Watches the size of a log. Returns why it must not grow.
 async fn watch(cluster: &Cluster, copy: &str, folder: &Path) -> Result<Infallible, String> {
-    let (mut asked, mut newest, mut inode, mut was_damaged) = (Instant::now(), None, None, false);
+    let mut asked = Instant::now();
     loop {
         sleep(POLL_INTERVAL).await;
         let path = folder.to_owned();
         let survey = blocking(move || stream::survey(&path)).await;
         let survey = survey.map_err(|error| format!("cannot read the log: {error}"))?;
-        let last = survey.range.map(|(_, last)| last);
-        inode = inode.filter(|_| last <= newest).or(survey.newest_inode);
-        // If the segment is replaced, the receiver keeps writing to the unlinked file.
-        let is_replaced = survey.newest_inode.is_some_and(|found| Some(found) != inode);
-        let is_damaged = survey.has_gap || last < newest || is_replaced;
-        if is_damaged && was_damaged {
-            return Err("a part of the log has been deleted or replaced".to_owned());
-        }
         if survey.is_full {
             return Err(FULL.to_owned());
         }
-        (newest, was_damaged) = (newest.max(last), is_damaged);
         if survey.size > LONG_LOG && asked.elapsed() > UPDATE_INTERVAL_MIN {
             lock(&cluster.sync.long).insert(copy.to_owned());
             asked = Instant::now();
