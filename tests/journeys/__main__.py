@@ -128,7 +128,8 @@ def journey_with_witness(machines: Machines) -> None:
     app = Gitea(machines)
     sync.protect(machines, "--witness", "/mnt/nas")
     sync.return_to_preferred_host(app)
-    sync.fail_over(app)
+    _, _, titles = sync.cut_power_after_writes(app)
+    sync.await_issues(app, titles)
 
 
 def main() -> None:
