@@ -2,6 +2,7 @@
 //! the failed host may still have what the copy lacks, so muster never accepts a loss by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::host::{Content, Host, Place, StoredCopy};
 use crate::{fallback, retire};
@@ -10,7 +11,30 @@ use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::damage::{self, Damage, is_waived};
 use muster_logic::volumes::standby::work::{incoming_takeover, work};
-use muster_model::{AppName, Failure, HostStandbys, Takeover};
+use muster_model::{AppName, Failure, HostStandbys, Integrity, Takeover};
+
+/// Verifies a standby copy whose source has failed, and reports the result for the choice of a successor.
+pub async fn verify(host: &impl Host, name: &str) -> Result<(), Failure> {
+    let _lock = host.lock(name, Duration::ZERO).await?;
+    let key = name.to_owned();
+    // A takeover may have begun to rename the files before the lock was free.
+    let read = move |core: &Core| {
+        let copy = core.state().standbys_of(core.me())?.copies.get(&key)?;
+        damage::copies_to_verify(&core.view()).contains(&key).then(|| copy.clone())
+    };
+    let Some(listed) = host.query(read).await? else { return Ok(()) };
+    let stored = host.stored_copy(name).await.unwrap_or_else(|failure| {
+        tracing::warn!(copy = name, reason = failure.reason, "cannot read a standby copy");
+        None
+    });
+    let is_intact = stored.is_some_and(|stored| stored.present.is_superset(&listed.volumes));
+    let integrity = if is_intact { Integrity::Intact } else { Integrity::Damaged };
+    if listed.integrity == Some(integrity) {
+        return Ok(());
+    }
+    tracing::info!(copy = name, ?integrity, "verified a standby copy");
+    host.report(StandbyEvent::Verified(name.to_owned(), integrity)).await
+}
 
 /// The incomplete takeovers of this host.
 #[derive(Debug)]

@@ -47,7 +47,9 @@ pub(crate) async fn lock_pending<H: Host>(
 ) -> Result<Option<(Vec<H::Lock>, PendingTakeovers)>, Failure> {
     let mut locks = Vec::new();
     for name in BTreeSet::from_iter(volumes.iter().chain(copy)) {
-        locks.push(host.lock(name, LOCK_TIMEOUT).await?);
+        // The update or verification of a large copy can outlast the timeout.
+        let lock = host.lock(name, LOCK_TIMEOUT).await;
+        locks.push(lock.map_err(|failure| Failure::waiting(failure.reason))?);
     }
     let names = volumes.clone();
     let read = move |core: &Core| {

@@ -29,14 +29,20 @@ const RECENT_SECONDS: u64 = 24 * 3600;
 /// Seconds for which a takeover raises an alert.
 const ALERT_SECONDS: u64 = 3600;
 
-/// Seconds after which an incomplete takeover raises an alert.
+/// Seconds after which an incomplete takeover raises an alert, unless its copy is known to be damaged.
 const STALL_THRESHOLD_SECONDS: u64 = 60;
 
 /// Returns the subject and message of an alert for each app whose takeover does not complete.
 pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |Plan { app, takeovers, .. }: &Plan| {
         let (_, takeover) = takeovers.iter().find(|(volume, takeover)| {
-            wall.0.saturating_sub(takeover.at.0) > STALL_THRESHOLD_SECONDS
+            let mut copies = view
+                .state
+                .standbys_of(&takeover.host)
+                .into_iter()
+                .flat_map(|it| it.copies.values());
+            (wall.0.saturating_sub(takeover.at.0) > STALL_THRESHOLD_SECONDS
+                || copies.any(|copy| copy.is_damaged() && copy.volumes.contains(*volume)))
                 && awaits_takeover(view, volume, &takeover.host).is_some()
         })?;
         let [from, to] = [&takeover.from, &takeover.host].map(|host| view.host_name(host));
@@ -133,6 +139,7 @@ pub(super) fn annotate_standbys(
                     .and_then(|from| time_until_fenced(view, from));
                 // Only an automatic failover is sure to keep every commit.
                 let state = match in_sync(view, host, copy).contains(&database) {
+                    _ if copy.is_damaged() => format!("{age} old and damaged"),
                     true if countdown.is_some() => "in sync".to_owned(),
                     true => format!("{age} old and has a log of later commits"),
                     false => format!("{age} old"),

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use muster_logic::Rng;
 use muster_logic::core::Core;
-use muster_model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX};
+use muster_model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX, StandbyRules};
 
 use self::agent::Mishap;
 use self::backups::Backups;
@@ -70,6 +70,8 @@ pub(crate) enum Hosts {
     Witness,
     /// This many hosts with automatic failover, whose disks can fail. Two have a witness.
     Auto(usize),
+    /// Like `Auto(4)`, with two standby copies.
+    TwoCopies,
 }
 
 /// What both apps mount.
@@ -96,7 +98,13 @@ impl Setup {
             Hosts::Three => 3,
             Hosts::Witness => 2,
             Hosts::Auto(n_hosts) => n_hosts,
+            Hosts::TwoCopies => 4,
         }
+    }
+
+    fn rules(self) -> StandbyRules {
+        let copies = if self.hosts == Hosts::TwoCopies { 2 } else { 1 };
+        StandbyRules { copies, auto: self.is_auto(), ..StandbyRules::default() }
     }
 
     fn is_auto(self) -> bool {
@@ -254,7 +262,9 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
         ];
         let of_witness = of_witness.into_iter().filter(|_| setup.has_witness());
         let of_auto = [(4, Action::LoseDisk), (2, Action::Isolate(host)), (3, Action::Heal)];
-        let of_auto = of_auto.into_iter().filter(|_| matches!(setup.hosts, Hosts::Auto(_)));
+        let of_auto = of_auto
+            .into_iter()
+            .filter(|_| matches!(setup.hosts, Hosts::Auto(_) | Hosts::TwoCopies));
         let all: Vec<Action> = weighted
             .into_iter()
             .chain(of_witness)

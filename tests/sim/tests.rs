@@ -333,6 +333,11 @@ fn no_sequence_with_failing_disks_loses_a_write_on_five_hosts() {
 }
 
 #[test]
+fn no_sequence_with_failing_disks_loses_a_write_with_two_copies() {
+    explore_data(data::Hosts::TwoCopies, data::Shared::FolderOfOtherService);
+}
+
+#[test]
 fn move_survives_a_crash_of_either_agent() {
     use data::interrupted_moves::{Outcome::Target, outcomes};
     for mishap in [data::agent::Mishap::Crash, data::agent::Mishap::PeerCrash] {
@@ -383,6 +388,11 @@ fn move_returns_to_its_source_if_the_install_fails() {
 #[test]
 fn takeover_with_a_lost_copy_waits_until_it_is_given_up() {
     data::lost_copy::waits_until_it_is_given_up();
+}
+
+#[test]
+fn takeover_prefers_an_intact_copy() {
+    data::lost_copy::intact_copy_takes_over();
 }
 
 #[test]

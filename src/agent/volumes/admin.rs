@@ -249,11 +249,13 @@ impl Agent {
                 .map(|(copy, _)| copy)
                 .or(standby::name_of(&volume.name))
                 .and_then(|name| copies.get(name).cloned());
+            let damaged = copy.as_ref().is_some_and(|(_, is_damaged)| *is_damaged);
+            let copy = copy.map(|(text, _)| text);
             let copy = copy.or(part.map(|_| "incomplete standby copy".to_owned()));
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
             let about = missing.get(&volume.name).cloned().or(about);
             let folder = stand_ins.get(&volume.name).cloned();
-            VolumeView { volume, apps, used_on, spare, about, folder }
+            VolumeView { volume, apps, used_on, spare, about, folder, damaged }
         };
         Ok(volumes.into_iter().map(view).collect())
     }
@@ -348,8 +350,8 @@ fn describe(aside: &SetAsideVolume, now: WallSeconds) -> String {
     }
 }
 
-/// Describes the standby copies of this host, by name.
-fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
+/// Describes the standby copies of this host, by name, and says whether each is damaged.
+fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, (String, bool)> {
     let (view, own) = (core.view(), core.state().standbys_of(core.me()));
     let copies = own.into_iter().flat_map(|own| &own.copies);
     let descriptions = copies.map(|(name, copy)| {
@@ -367,7 +369,7 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
         if let Some(host) = host.filter(|host| **host != copy.from && *host != view.me) {
             text = format!("{text}; unusable until it is updated from `{}`", view.host_name(host));
         }
-        (name.clone(), text)
+        (name.clone(), (text, copy.is_damaged()))
     });
     descriptions.collect()
 }

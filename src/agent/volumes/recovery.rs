@@ -151,6 +151,7 @@ fn prepare(
         size: source.volume.size.unwrap_or_default(),
         in_sync: [].into(),
         other_apps: [].into(),
+        damaged: false,
     }))
 }
 
@@ -179,6 +180,7 @@ impl Cluster {
         };
         let volume = original.to_owned();
         let pending = self.core.query(move |core| PendingSet::of(&core.view(), &volume)).await?;
+        let has_users = !users.is_empty() || pending.is_some();
         let result = match (pending, remote) {
             (Some(set), remote) => {
                 let old_host = remote.filter(|(host, _)| *host == set.from);
@@ -191,7 +193,7 @@ impl Cluster {
         };
         self.observer.observe().await;
         result.map_err(|failure| ApiError::cluster(failure.reason))?;
-        if !users.is_empty() {
+        if has_users {
             self.await_users(original).await;
         }
         Ok(())
@@ -282,7 +284,7 @@ impl Cluster {
     }
 
     /// Waits until a container uses a volume again. Until then, other hosts may still see the old containers as
-    /// running.
+    /// running, or the reason why a takeover was blocked.
     async fn await_users(&self, volume: &str) {
         let started = async {
             while self.storage.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {

@@ -157,6 +157,9 @@ pub struct VolumeView {
     /// The folder in the Compose file that the volume stands in for, such as `./data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
+    /// Whether the volume is a standby copy that has failed its verification.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub damaged: bool,
 }
 
 impl VolumeView {
@@ -277,6 +280,9 @@ pub struct VolumePromoted {
     /// The other apps that use the volumes, and fail over with them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other_apps: BTreeSet<AppName>,
+    /// Whether the standby copy is damaged, so that the services will wait until a user has dealt with that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub damaged: bool,
 }
 
 /// A request to create a volume with the content of a tar stream.

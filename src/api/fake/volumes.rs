@@ -25,6 +25,7 @@ fn volume(name: &str, container: Option<&str>) -> VolumeView {
         spare: false,
         about: None,
         folder: None,
+        damaged: false,
     }
 }
 
@@ -105,6 +106,7 @@ impl Volumes for FakeBackend {
                 .collect(),
             app: "shop".into(),
             other_apps: [].into(),
+            damaged: false,
             // A local copy goes back into the volume that it is named after.
             volumes: request.volume.split(".old-").take(1).map(str::to_owned).collect(),
             volume: request.volume,

@@ -10,8 +10,8 @@ use crate::volumes::moves::{RequestId, Step, records};
 use crate::volumes::standby::overdue_report;
 use crate::volumes::witness::Round;
 use muster_model::{
-    AppName, DataChecksum, Fact, HostId, HostStandbys, Lease, Liveness, Moment, RecordKey,
-    SnapshotReport, StandbyCopy, WallSeconds,
+    AppName, DataChecksum, Fact, HostId, HostStandbys, Integrity, Lease, Liveness, Moment,
+    RecordKey, SnapshotReport, StandbyCopy, WallSeconds,
 };
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another coordinator.
@@ -22,6 +22,8 @@ const PROMOTION_TTL: Duration = Duration::from_secs(10);
 pub enum StandbyEvent {
     /// The host has updated a copy with this name.
     Copied(String, StandbyCopy),
+    /// The host has verified the copy with this name.
+    Verified(String, Integrity),
     /// The updates of a copy keep failing for this reason, or no longer do.
     Stalled(String, Option<String>),
     /// The host has removed a copy.
@@ -100,7 +102,11 @@ impl Core {
             }
             StandbyEvent::Copied(name, copy) => {
                 report.fallbacks.retain(|_, old| old.volumes.is_disjoint(&copy.volumes));
-                report.copies.insert(name, copy);
+                let integrity = Some(Integrity::Unverified);
+                report.copies.insert(name, StandbyCopy { integrity, ..copy });
+            }
+            StandbyEvent::Verified(name, integrity) => {
+                report.copies.entry(name).and_modify(|copy| copy.integrity = Some(integrity));
             }
             StandbyEvent::Stalled(name, Some(reason)) => _ = report.stalled.insert(name, reason),
             StandbyEvent::Stalled(name, None) => _ = report.stalled.remove(&name),

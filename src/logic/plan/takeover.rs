@@ -18,7 +18,9 @@ use crate::volumes::missing::{has_given_up, lacks};
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
-use crate::volumes::standby::{Group, automatic_successor, groups, successor, sync};
+use crate::volumes::standby::{
+    Group, automatic_successor, awaits_verification, groups, successor, sync,
+};
 use muster_model::{Assignment, HostId, Intent, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
@@ -79,7 +81,11 @@ impl<'a> Planner<'a> {
             let found = match requested {
                 Some(host) => successor(self.view, subject, source, Some(host)),
                 None if self.may_fail_over(&group, &from) => {
-                    automatic_successor(self.view, subject, source)
+                    // No host verifies its copy for a prediction.
+                    automatic_successor(self.view, subject, source).filter(|found| {
+                        self.view.outage.is_some()
+                            || !awaits_verification(self.view, subject, *found)
+                    })
                 }
                 None => None,
             };

@@ -13,7 +13,7 @@ use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Cause, DataLoss, Deployment, HostId, Intent, MountSource, Revision,
-    SealedRevision, is_path_name,
+    SealedRevision, StandbyCopy, is_path_name, is_within,
 };
 
 /// The apps that have used some data, each with the sequence of its revision at the time.
@@ -136,6 +136,13 @@ pub fn blocker<'a>(
 pub fn lacks(view: &ClusterView<'_>, host: &HostId, group: &Group) -> bool {
     let mut missing = view.hosts.get(host).into_iter().flat_map(|on| on.facts.missing_data.keys());
     missing.any(|name| group.contains(name))
+}
+
+/// Returns true if the source of a copy cannot find a part of the copied data.
+pub(crate) fn lacks_original(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
+    let source = view.hosts.get(&copy.from);
+    let mut missing = source.into_iter().flat_map(|source| source.facts.missing_data.keys());
+    missing.any(|name| copy.volumes.iter().any(|volume| is_within(name, volume)))
 }
 
 /// Returns true if a person has deleted or replaced a part of a group on a host.

@@ -6,6 +6,7 @@ pub mod fallback;
 mod freshness;
 pub mod health;
 mod keepers;
+mod successor;
 pub mod sync;
 pub mod sync_gaps;
 pub mod work;
@@ -15,17 +16,18 @@ use std::time::Duration;
 
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
+pub(crate) use self::successor::awaits_verification;
+pub use self::successor::successor;
 use super::copyable::skip_reason;
 use super::handover::has_left;
-use super::missing::lacks;
 pub use crate::deprecated::standby::*;
 use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Deployment, HostId, Liveness, MountSource, Replicas, Revision,
-    SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name,
-    is_within, stable_hash,
+    AppName, Assignment, Deployment, HostId, MountSource, Replicas, Revision, SealedRevision,
+    ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name, is_within,
+    stable_hash,
 };
 
 /// Longest silence of a host before a copy takes over by itself. The host's services stop writing earlier.
@@ -340,48 +342,6 @@ pub fn written_groups(
     };
     let all = planned.into_iter().chain([own]).flat_map(groups);
     all.filter(|group| writes(own, deployment, group) || is_linked(group)).collect()
-}
-
-/// Returns the copy from which the volumes can continue, optionally only on one host: one that is in sync, or else the
-/// newest. `from` had the volumes, and `number` counts earlier takeovers.
-pub fn successor<'a>(
-    view: &ClusterView<'a>,
-    (revision, group): (&Revision, &Group),
-    (from, number): (&HostId, u64),
-    on: Option<&HostId>,
-) -> Option<(&'a HostId, &'a StandbyCopy)> {
-    let hosts = view.hosts.iter().filter(|(host, found)| {
-        found.liveness == Liveness::Alive && on.is_none_or(|on| on == **host)
-    });
-    let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
-    let copies = hosts.flat_map(|(host, _)| {
-        let own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies_and_fallbacks());
-        own.map(move |(name, copy)| (*host, name, copy))
-    });
-    let copies = copies.filter(|(_, name, copy)| {
-        copy.from == *from && copy.number == number && group.is_covered_by(view, name, copy)
-    });
-    // While the group's app was down, another app may have kept writing to part of the data, with a copy of its own.
-    let is_outdated = |name: &String, copy: &StandbyCopy| {
-        let mut all = view.state.standbys().flat_map(|(_, report)| &report.copies);
-        all.any(|(other_name, other)| {
-            other_name != name
-                && other.from == copy.from
-                && other.at > copy.at
-                && !other.volumes.is_disjoint(&copy.volumes)
-        })
-    };
-    let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
-    let copies = copies.map(|(host, _, copy)| (host, copy));
-    // A disk failure ends the session and all updates at once, so a copy with a log is more recent than other copies
-    // of about the same age.
-    let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
-    let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
-    copies.max_by_key(|(host, copy)| {
-        // A fallback is older than any copy from the same host.
-        let mut own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies.values());
-        (sync::in_sync(view, host, copy).len(), own.any(|it| it == *copy), reach(copy), *host)
-    })
 }
 
 /// Returns the host on which a volume has continued from a copy, according to the latest plan with that takeover.

@@ -171,6 +171,21 @@ pub struct StandbyCopy {
     /// ones are from earlier moves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aside_since: Option<WallSeconds>,
+    /// Whether the files still match their checksum. Fallbacks and older hosts report nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub integrity: Option<Integrity>,
+}
+
+/// The result of verifying a standby copy, which its host does once the source has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Integrity {
+    /// The copy has not been verified since its last update.
+    Unverified,
+    /// The copy is as its last update left it.
+    Intact,
+    /// Files have been deleted, added or changed, or cannot be read.
+    Damaged,
 }
 
 /// Covers the names, sizes and modification times of the files in a volume.
@@ -200,7 +215,13 @@ impl StandbyCopy {
             logs,
             checksums,
             aside_since,
+            integrity: None,
         }
+    }
+
+    /// Returns true if the copy has failed its verification.
+    pub fn is_damaged(&self) -> bool {
+        self.integrity == Some(Integrity::Damaged)
     }
 }
 

@@ -19,7 +19,7 @@ use muster_logic::volumes::{folders, last_run, moves};
 use muster_model::{
     AUTOMATIC_SUFFIX, AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life,
     Liveness, MOVE_COMMAND, PROTECT_COMMAND, RestartPolicy, Revision, RunAction, RunRequest,
-    SealedRevision, StandbyRules, Variant,
+    SealedRevision, Variant,
 };
 use muster_views::history;
 use muster_views::protection::move_plan;
@@ -65,8 +65,7 @@ impl App {
                 continue;
             }
             volume.external = self == Self::Blog;
-            let rules = StandbyRules { auto: setup.is_auto(), ..StandbyRules::default() };
-            volume.standby = (self == Self::Shop).then_some(rules);
+            volume.standby = (self == Self::Shop).then_some(setup.rules());
             if version == RENAMED {
                 (volume.name, volume.external) = (format!("{}_other", self.name()), false);
             }

@@ -9,9 +9,7 @@ use muster_logic::core::Event;
 use muster_logic::volumes::folders::work;
 use muster_logic::volumes::missing::local_needs;
 use muster_logic::volumes::protection;
-use muster_model::{
-    DataLoss, PROTECT_COMMAND, Protection, StandbyRules, StoredChange, StoredInfo, VolumeSpec,
-};
+use muster_model::{DataLoss, PROTECT_COMMAND, Protection, StoredChange, StoredInfo, VolumeSpec};
 
 use super::{FOLDER, Model};
 use crate::simulator::world::World;
@@ -22,9 +20,8 @@ const TICKS_PER_SURVEY: u32 = 4;
 impl Model {
     /// Runs `volume protect --include FOLDER`.
     pub(super) fn protect(&mut self) {
-        let rules = StandbyRules { auto: self.setup.is_auto(), ..StandbyRules::default() };
         let choices = [(FOLDER.to_owned(), true)].into();
-        let json = serde_json::to_vec(&Protection { standby: Some(rules), choices });
+        let json = serde_json::to_vec(&Protection { standby: Some(self.setup.rules()), choices });
         let file = Some((StoredInfo::default(), BASE64.encode(&json.expect("it is plain data"))));
         let change = StoredChange { name: protection::stored_name(), file };
         self.world.event(0, Event::Stored(Box::new(change)));

@@ -1,4 +1,4 @@
-//! A standby host loses its copy after a plan has chosen it, and before it has taken over.
+//! A standby host loses its copy before it has taken over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use muster_model::{VolumeSpec, WallSeconds};
 
 use super::agent::Mishap;
 use super::contents::{Writes, standby};
-use super::{Action, Hosts, Model, Setup, Shared, VOLUME};
+use super::{Action, FOLDER, Hosts, Model, Setup, Shared, VOLUME};
 
 /// Long enough for a failover.
 const RECOVERY_TIME: Duration = Duration::from_secs(45);
@@ -44,6 +44,23 @@ pub(crate) fn waits_until_it_is_given_up() {
     model.recover();
     let mut aside = model.world.contents.aside.iter();
     assert!(aside.any(|(host, writes)| *host == source && writes.contains(&last)));
+}
+
+/// Either of two copies loses its files when the host or the disk with the original fails.
+pub(crate) fn intact_copy_takes_over() {
+    let faults = [Action::PowerOffOwner, Action::LoseDisk];
+    for (fault, index) in faults.into_iter().flat_map(|fault| [(fault, 0), (fault, 1)]) {
+        let mut model =
+            Model::launch(Setup { hosts: Hosts::TwoCopies, shared: Shared::Folder }, 1, true);
+        let has_copy = |host: &usize| !model.world.contents.copied(*host, FOLDER).is_empty();
+        let keepers = Vec::from_iter(model.members().filter(has_copy));
+        let (damaged, intact) = (keepers[index], keepers[1 - index]);
+        model.act(0, fault).expect("the app runs");
+        let copies = model.world.contents.copies.iter_mut().filter(|((on, _), _)| *on == damaged);
+        copies.for_each(|(_, (_, parts))| _ = parts.remove(FOLDER));
+        model.advance(RECOVERY_TIME);
+        assert!(model.world.is_mounted(intact, FOLDER), "the app stays down after {fault:?}");
+    }
 }
 
 /// The files of the copy disappear on a host that still has an old volume of the same name.

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use muster_data_steps::{Host, fallback, incoming, legacy, moves, retire, takeover};
+use muster_data_steps::{Host, damage, fallback, incoming, legacy, moves, retire, takeover};
 use muster_docker::CreateVolume;
 use muster_logic::core::{Event, StandbyEvent};
 use muster_logic::host::operation::{Failure, OperationId, RunReplica};
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover;
+use muster_logic::volumes::standby::damage::copies_to_verify;
 use muster_logic::volumes::standby::work::{Order, Work, work};
 use muster_model::{HostId, StandbyCopy, VolumeSpec, is_path_name};
 
@@ -117,7 +118,7 @@ impl World {
         };
         let view = core.view();
         let Work { orders, unneeded, orphaned, former, takeovers } = work(&view, self.wall(host));
-        let cancelled = handover::cancelled(&view);
+        let (cancelled, unverified) = (handover::cancelled(&view), copies_to_verify(&view));
         let n_fallbacks = view.state.standbys_of(view.me).map_or(0, |own| own.fallbacks.len());
         let reported =
             view.state.standbys_of(view.me).into_iter().flat_map(|own| own.copies.keys());
@@ -148,6 +149,11 @@ impl World {
                 for volume in former {
                     _ = retire::former_volume(&agent, volume).await;
                 }
+            });
+        }
+        for name in unverified {
+            self.spawn(host, format!("verify {name}"), async move |agent| {
+                _ = damage::verify(&agent, &name).await;
             });
         }
         for order in orders.into_iter().filter(|_| is_due) {

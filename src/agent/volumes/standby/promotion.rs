@@ -182,6 +182,7 @@ fn prepare(
         size: *size,
         in_sync: promised(view, group, (host, copy)),
         other_apps: group.followers(view).map(|other| other.app.clone()).collect(),
+        damaged: copy.is_damaged(),
     };
     Ok((promoted, host.clone()))
 }

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep_until};
 
 use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
-use muster_data_steps::{Host, fallback, retire, takeover};
+use muster_data_steps::{Host, damage, fallback, retire, takeover};
 use muster_logic::core::{Core, Event, StandbyEvent};
+use muster_logic::volumes::standby::damage::copies_to_verify;
 use muster_logic::volumes::standby::work::{Order, Work, work};
 use muster_model::{HostId, PullPolicy, StandbyCopy};
 use muster_storage::copies::{CopyLocation, KEY, name_of};
@@ -21,6 +23,8 @@ use muster_storage::copies::{CopyLocation, KEY, name_of};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause after an update that failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// A copy that stays damaged is verified again after this many times as long as its verification took.
+const VERIFICATION_PAUSE_FACTOR: u32 = 20;
 
 /// Carried from one update of a copy to the next.
 #[derive(Default)]
@@ -35,6 +39,14 @@ struct Schedule {
     /// Source of the last update. A change triggers an immediate update, because the existing copy can no longer take
     /// over.
     source: Option<Source>,
+    next_verification: Option<Instant>,
+}
+
+impl Schedule {
+    /// Marks the copy as busy, and returns the schedule for its task to update.
+    fn begin(&mut self) -> Self {
+        std::mem::replace(self, Self { is_running: true, ..Self::default() })
+    }
 }
 
 /// Identifies what is copied: the volumes, their host, their takeover number, and the sessions whose logs continue it.
@@ -59,6 +71,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     };
     let (host, mut rounds) = (cluster.local_host(), FuturesUnordered::new());
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
+    // Each copy has a task of its own, so that other work never prolongs a pause.
+    let spawn = |task: BoxFuture<'static, (String, Schedule)>| {
+        let stop = cluster.supervisor.stop_token().clone();
+        cluster.supervisor.spawn("standby copy", stop.run_until_cancelled_owned(task))
+    };
     let (mut polled, mut has_work) = (Instant::now(), true);
     loop {
         let due =
@@ -79,9 +96,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let is_idle =
             |name: &String| schedules.get(name).is_none_or(|schedule| !schedule.is_running);
         let now = cluster.core.now().wall;
-        let read =
-            move |core: &Core| (work(&core.view(), now), reported(core), has_fallbacks(core));
-        let Ok((found, reported, has_fallbacks)) = cluster.core.query(read).await else { return };
+        let read = move |core: &Core| {
+            let view = core.view();
+            (work(&view, now), copies_to_verify(&view), reported(core), has_fallbacks(core))
+        };
+        let Ok((found, unverified, reported, has_fallbacks)) = cluster.core.query(read).await
+        else {
+            return;
+        };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
         let names: BTreeSet<_> = reported.keys().chain(locations.keys()).cloned().collect();
         has_work = has_fallbacks
@@ -90,7 +112,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 && former.is_empty()
                 && takeovers.is_empty());
         for name in names.iter().filter(|name| is_idle(name)) {
-            if let Err(reason) = cluster.verify_copy(name, reported.get(name), &mut locations).await
+            if let Err(reason) =
+                cluster.refresh_record(name, reported.get(name), &mut locations).await
             {
                 log(&reason);
             }
@@ -129,18 +152,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                     || has_changed
                     || schedule.due.is_none_or(is_due))
             {
-                let last = std::mem::replace(
-                    schedule,
-                    Schedule { is_running: true, ..Schedule::default() },
-                );
-                // In a task of its own, so that the work above never prolongs a pause.
-                let (stop, round) = (
-                    cluster.supervisor.stop_token().clone(),
-                    round(Arc::clone(&cluster), order, last),
-                );
-                rounds.push(
-                    cluster.supervisor.spawn("standby copy", stop.run_until_cancelled_owned(round)),
-                );
+                rounds.push(spawn(round(Arc::clone(&cluster), order, schedule.begin()).boxed()));
+            }
+        }
+        for name in unverified {
+            let schedule = schedules.entry(name.clone()).or_default();
+            if !schedule.is_running && schedule.next_verification.is_none_or(|at| at <= polled) {
+                rounds.push(spawn(verify(Arc::clone(&cluster), name, schedule.begin()).boxed()));
             }
         }
     }
@@ -196,7 +214,17 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
         }
     };
     let (due, source) = (Some(due), Some(source_of(&order)));
-    (order.name, Schedule { is_running: false, due, usual, baseline, failing_since, source })
+    (order.name, Schedule { due, usual, baseline, failing_since, source, ..Schedule::default() })
+}
+
+/// Verifies a copy whose source has failed. Returns its name and its schedule.
+async fn verify(cluster: Arc<Cluster>, name: String, last: Schedule) -> (String, Schedule) {
+    let start = Instant::now();
+    if let Err(failure) = damage::verify(&cluster.local_host(), &name).await {
+        tracing::warn!(copy = name, reason = failure.reason, "cannot verify a standby copy");
+    }
+    let next = Instant::now() + start.elapsed() * VERIFICATION_PAUSE_FACTOR;
+    (name, Schedule { next_verification: Some(next), ..last })
 }
 
 /// Returns the age of a copy at which an update has to start, in order to end before the age reaches `every`. Keeps a
@@ -247,7 +275,7 @@ impl Cluster {
     }
 
     /// Reports only those parts of a copy that are on the disk. Asks Docker only if something has changed.
-    async fn verify_copy(
+    async fn refresh_record(
         &self,
         name: &str,
         reported: Option<&StandbyCopy>,

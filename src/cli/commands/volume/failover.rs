@@ -29,7 +29,7 @@ pub(super) struct FailoverArgs {
     /// Name or path, as `muster volume ls` shows it; or an app or a failed host, for all of its data
     #[arg(value_parser = super::data_name)]
     pub(super) volume: String,
-    /// Host with the standby copy [default: the one that is in sync, or has the newest copy]
+    /// Host with the standby copy [default: the one that is in sync, or has the newest intact copy]
     pub(super) host: Option<String>,
 }
 
@@ -184,7 +184,9 @@ fn describe(found: &VolumePromoted) -> String {
     let mut text = format!(
         "{names} will continue on host `{host}` with the copy from {time}, which is {age} old"
     );
-    if found.in_sync.is_empty() {
+    if found.damaged {
+        text += "; that copy is damaged, so the services will wait, and `muster ps` will list your options";
+    } else if found.in_sync.is_empty() {
         text += "; all later writes and commits are left behind";
     } else {
         let names = show::quoted_list(&found.in_sync);

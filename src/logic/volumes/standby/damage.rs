@@ -1,13 +1,15 @@
-//! Damage to a standby copy that blocks a planned takeover, and its remedies.
+//! Damage to standby copies. A plan avoids a damaged copy if it can. Otherwise, the damage blocks the takeover until a
+//! user remedies it.
 
 use std::collections::BTreeMap;
 
+use super::work::is_superseded;
 use crate::host::operation::Failure;
 use crate::view::ClusterView;
 use crate::volumes::aside::{Reason, SetAsideVolume};
 use crate::volumes::handover::awaits_takeover;
-use crate::volumes::missing::forget_command;
-use muster_model::{AppName, HostId, Liveness, Takeover, is_within};
+use crate::volumes::missing::{forget_command, lacks_original};
+use muster_model::{AppName, HostId, Integrity, Liveness, StandbyCopy, Takeover, is_within};
 
 /// What is wrong with the copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +44,20 @@ impl Damage {
             n_lost => Self::Lost(n_lost),
         }
     }
+}
+
+/// Returns the copies that this host should verify: their source has failed, and no plan has chosen a successor yet.
+/// Includes damaged copies, since a user may put their files back.
+pub fn copies_to_verify(view: &ClusterView<'_>) -> Vec<String> {
+    let is_candidate = |copy: &StandbyCopy| {
+        let has_failed = view.liveness(&copy.from) != Liveness::Alive || lacks_original(view, copy);
+        let is_chosen = |volume: &String| awaits_takeover(view, volume, view.me).is_some();
+        has_failed && !copy.volumes.iter().any(is_chosen) && !is_superseded(view, copy)
+    };
+    let own = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.copies);
+    let due =
+        own.filter(|(_, copy)| copy.integrity != Some(Integrity::Intact) && is_candidate(copy));
+    due.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns why the services of a takeover wait, given the damage to each volume.

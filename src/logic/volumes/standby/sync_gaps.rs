@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::sync::{Candidate, CopiedMount, copied_mounts, failure, report, services, trusted_logs};
 use super::{Group, groups};
 use crate::view::ClusterView;
+use crate::volumes::missing::lacks_original;
 use crate::volumes::running;
 use muster_model::{
     Database, HostId, HostSync, Liveness, Revision, StandbyCopy, SyncNote, SyncSession, SyncStage,
@@ -100,10 +101,8 @@ pub(super) fn has_complete_log(view: &ClusterView<'_>, copy: &StandbyCopy, name:
     else {
         return false;
     };
-    let host = view.hosts.get(&copy.from);
-    let mut missing = host.into_iter().flat_map(|host| host.facts.missing_data.keys());
     source.sync.complete_logs.get(name) == Some(&log.session)
-        && missing.any(|data| copy.volumes.iter().any(|volume| is_within(data, volume)))
+        && lacks_original(view, copy)
         // A silent host may have found its data again. After giving it up, the host would have waited for a takeover.
         && (view.liveness(&copy.from) != Liveness::Dead || source.given_up.contains(&log.volume))
 }

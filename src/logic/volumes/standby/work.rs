@@ -13,12 +13,12 @@ use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
-use crate::volumes::missing::lacks;
+use crate::volumes::missing::{lacks, lacks_original};
 use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{last_run, moves, planned_data, planned_revision};
 use muster_model::{
     AppName, Container, CopyLog, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy,
-    Takeover, VolumeSpec, WallSeconds, is_path_name, is_within,
+    Takeover, VolumeSpec, WallSeconds, is_path_name,
 };
 
 /// Time between updates while a host shuts down. The host waits for an update that has its last writes.
@@ -317,13 +317,18 @@ pub fn continues<'n>(
 /// Returns true if the host with the original of a copy is lost, and no other copy has taken over all of it.
 fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
     let is_lost = view.state.is_removed(&copy.from) || view.liveness(&copy.from) != Liveness::Alive;
+    is_lost && !is_superseded(view, copy)
+}
+
+/// Returns true if all volumes of a copy have been taken over since it was made.
+pub(super) fn is_superseded(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
     let has_continued = |volume| {
         view.plans
             .values()
             .filter_map(|plan| plan.takeovers.get(volume))
             .any(|takeover| takeover.number > copy.number)
     };
-    is_lost && !copy.volumes.iter().all(has_continued)
+    copy.volumes.iter().all(has_continued)
 }
 
 /// Returns true if a live host lacks the original of a copy, or no longer looks for it because its apps are gone.
@@ -332,9 +337,7 @@ fn may_outlive_original(
     copy: &StandbyCopy,
     running: &BTreeSet<String>,
 ) -> bool {
-    let source = view.hosts.get(&copy.from);
-    let mut missing = source.into_iter().flat_map(|source| source.facts.missing_data.keys());
-    missing.any(|name| copy.volumes.iter().any(|volume| is_within(name, volume)))
+    lacks_original(view, copy)
         || copy.volumes.is_disjoint(running) && copy.volumes.iter().any(|name| is_path_name(name))
 }
 

@@ -19,6 +19,8 @@ fn copy_that_lost_a_file_does_not_take_over() {
     cluster.control(&["kill", "h1"]);
     sh(cluster, "h2", &format!("mv {COPIED}/two pool/")).success();
     cluster.await_alive("h2", 1);
+    await_output(cluster, "h2", "MUSTER volume ls", "h2, damaged");
+    await_output(cluster, "h2", "MUSTER volume failover --dry-run notes", "damaged");
     await_output(cluster, "h2", "MUSTER volume failover -y --detach notes && echo done", "done");
     let await_reason =
         |text: &str| wait_for(text, LONG_TIMEOUT, || app.reason("h2").contains(text));
@@ -29,6 +31,21 @@ fn copy_that_lost_a_file_does_not_take_over() {
 
     sh(cluster, "h2", &format!("mv pool/two {COPIED}/ && rm {COPIED}/stray")).success();
     app.assert_runs("h2", "one two");
+}
+
+#[test]
+fn intact_copy_takes_over_instead_of_a_newer_damaged_one() {
+    let cluster = &with_disks(3, &["busybox:1"]);
+    let app = App::start(cluster, "notes", "./data:/data", "");
+    app.write("h1", "two");
+    sh(cluster, "h1", "MUSTER volume protect -y --every 1h --copies 2 --failover auto").success();
+    let whatif = sh(cluster, "h1", "MUSTER host whatif --json h1").success();
+    let whatif: String = whatif.split_whitespace().collect();
+    let (chosen, other) = if whatif.contains(r#""to":"h2""#) { ("h2", "h3") } else { ("h3", "h2") };
+    assert!(whatif.contains(&format!(r#""to":"{chosen}""#)), "{whatif}");
+    sh(cluster, chosen, &format!("rm {COPIED}/two")).success();
+    cluster.control(&["kill", "h1"]);
+    app.assert_runs(other, "one two");
 }
 
 #[test]
@@ -50,7 +67,9 @@ fn original_can_be_recovered_while_its_damaged_copy_blocks_the_failover() {
     });
     assert!(cluster.containers("h2", "notes").is_empty());
 
-    sh(cluster, "h2", &command.expect("it was awaited")).success();
+    let recovery = sh(cluster, "h2", &command.expect("it was awaited"));
+    assert!(!recovery.stderr.contains("cannot fail over"), "{}", recovery.stderr);
+    recovery.success();
     app.assert_runs("h2", "one three two");
 }
 

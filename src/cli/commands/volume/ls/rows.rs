@@ -211,6 +211,7 @@ fn standby_cell(
         BTreeMap::from_iter(copies.iter().filter(|it| it.has(item)).map(|it| (it.host, it)));
     let describe = |copy: &StandbyCopy<'_>| match database {
         _ if copy.from != item.host => format!("{}, outdated", copy.host),
+        _ if copy.view.damaged => format!("{}, damaged", copy.host),
         Some(database) if database.standby.as_deref() == Some(copy.host) => {
             shown_in_sync.insert(database.name());
             format!("{}, in sync", copy.host)

@@ -1,0 +1,72 @@
+//! Chooses the standby copy that takes over.
+
+use super::{Group, sync};
+use crate::view::ClusterView;
+use crate::volumes::missing::lacks;
+use muster_model::{HostId, Integrity, Liveness, Revision, StandbyCopy};
+
+/// Returns the copy from which the volumes can continue, optionally only on one host: one that is in sync, or else the
+/// newest that is not damaged. `from` had the volumes, and `number` counts earlier takeovers.
+pub fn successor<'a>(
+    view: &ClusterView<'a>,
+    (revision, group): (&Revision, &Group),
+    (from, number): (&HostId, u64),
+    on: Option<&HostId>,
+) -> Option<(&'a HostId, &'a StandbyCopy)> {
+    // A disk failure ends the session and all updates at once, so a copy with a log is more recent than other copies
+    // of about the same age.
+    let lead = if lacks(view, from, group) { group.rules.age_max() } else { 0 };
+    let reach = |copy: &StandbyCopy| copy.at.0 + if copy.logs.is_empty() { 0 } else { lead };
+    let all = candidates(view, (revision, group), (from, number)).into_iter();
+    all.filter(|(host, _)| on.is_none_or(|on| on == *host)).max_by_key(|(host, copy)| {
+        // A fallback is older than any copy from the same host.
+        let mut own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies.values());
+        let (n_in_sync, is_copy) =
+            (sync::in_sync(view, host, copy).len(), own.any(|it| it == *copy));
+        (n_in_sync, !copy.is_damaged(), is_copy, reach(copy), *host)
+    })
+}
+
+/// Returns true if the [`successor`] would change should its pending verification fail. A plan cannot choose again.
+pub(crate) fn awaits_verification(
+    view: &ClusterView<'_>,
+    subject: (&Revision, &Group),
+    (host, copy): (&HostId, &StandbyCopy),
+) -> bool {
+    let is_alternative = |(other_host, other): (&HostId, &StandbyCopy)| {
+        other_host != host
+            && !other.is_damaged()
+            && sync::in_sync(view, other_host, other).len() >= sync::in_sync(view, host, copy).len()
+    };
+    copy.integrity == Some(Integrity::Unverified)
+        && candidates(view, subject, (&copy.from, copy.number)).into_iter().any(is_alternative)
+}
+
+/// Returns the copies and fallbacks that could take over, with their hosts.
+fn candidates<'a>(
+    view: &ClusterView<'a>,
+    (revision, group): (&Revision, &Group),
+    (from, number): (&HostId, u64),
+) -> Vec<(&'a HostId, &'a StandbyCopy)> {
+    let hosts = view.hosts.iter().filter(|(_, found)| found.liveness == Liveness::Alive);
+    let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
+    let copies = hosts.flat_map(|(host, _)| {
+        let own = view.state.standbys_of(host).into_iter().flat_map(|it| it.copies_and_fallbacks());
+        own.map(move |(name, copy)| (*host, name, copy))
+    });
+    let copies = copies.filter(|(_, name, copy)| {
+        copy.from == *from && copy.number == number && group.is_covered_by(view, name, copy)
+    });
+    // While the group's app was down, another app may have kept writing to part of the data, with a copy of its own.
+    let is_outdated = |name: &String, copy: &StandbyCopy| {
+        let mut all = view.state.standbys().flat_map(|(_, report)| &report.copies);
+        all.any(|(other_name, other)| {
+            other_name != name
+                && other.from == copy.from
+                && other.at > copy.at
+                && !other.volumes.is_disjoint(&copy.volumes)
+        })
+    };
+    let copies = copies.filter(|(_, name, copy)| !is_outdated(name, copy));
+    copies.map(|(host, _, copy)| (host, copy)).collect()
+}
