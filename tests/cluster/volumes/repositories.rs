@@ -143,7 +143,7 @@ fn backups_work_over_s3_and_rest() {
     let fails = |line: &str, message: &str| assert_fails(&cluster, &folder, line, message);
     let denied = "the repository server denied access";
 
-    let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it --dir-cache-time 0";
+    let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it";
     serve("s3", 9000, keys_of_server);
     let set = format!("MUSTER backup set s3:https://{address}:9000/bucket --cacert server.pem");
     let keys = |secret: &str, file: &str| {
@@ -156,7 +156,10 @@ fn backups_work_over_s3_and_rest() {
     keys("another-secret-key", "guessed");
     fails(&format!("{set} {INIT_OPTIONS} --env-file guessed"), denied);
     run(&cluster, &folder, &format!("{set} {INIT_OPTIONS} --env-file keys"));
+    // The server caches listings, and with `--dir-cache-time 0` it spins on its timers.
+    cluster.control(&["stop", "outside", "s3"]);
     weaken_key(&cluster, &folder, "s3/bucket");
+    serve("s3", 9000, keys_of_server);
     check_backup_and_restore(&cluster, &folder);
     fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
     cluster.control(&["stop", "outside", "s3"]);
