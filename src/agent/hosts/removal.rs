@@ -11,26 +11,30 @@ use crate::rpc::calls;
 use crate::rpc::client::live_members;
 use crate::rpc::peer_call::PeerCall;
 use crate::volumes::shares;
-use muster_api::{ApiError, Change, Liveness, Removal, RemoveRequest};
+use crate::volumes::standby::failovers_from;
+use muster_api::{
+    Action, ApiError, Change, Liveness, PromoteVolume, Removal, RemoveRequest, VolumePromoted,
+};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::uses::{current_on, needs_up_without};
-use muster_logic::volumes::{aside, last_run};
-use muster_model::{AppName, HostId, Intent, Plan, is_path_name};
+use muster_logic::volumes::{aside, last_run, may_mount};
+use muster_model::{AppName, HostId, Intent, Plan, WallSeconds, is_path_name};
 use muster_views::hosts::unknown_host_hint;
-use muster_views::preview;
+use muster_views::{format_age, preview};
 
 /// Interval between attempts to notify removed hosts.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Cluster {
     /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
-    /// of data.
+    /// of data. With `force`, a failed host's data first fails over wherever it can.
     pub(crate) async fn remove_from(&self, request: RemoveRequest) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
-        let planned = self.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
-        let (mut removal, volumes) = planned?;
+        let now = self.core.now().wall;
+        let planned = self.core.on_snapshot(move |core| plan_removal(core, &host, now)).await?;
+        let RemovalPlan { mut removal, volumes, failovers } = planned?;
         if !force {
             check_removable(&removal, &volumes)?;
             let id = removal.id.clone();
@@ -41,6 +45,9 @@ impl Cluster {
         }
         let id = removal.id.clone();
         self.core.query(move |core| shares::check_forced_removal(&core.view(), &id)).await??;
+        for VolumePromoted { volume, host, .. } in failovers {
+            self.handle_promote(PromoteVolume { volume, host: Some(host), dry_run: false }).await?;
+        }
         let id = removal.id.clone();
         (removal.stored, removal.alive) = self.revoke_key(id.clone()).await?;
         removal.removed = true;
@@ -54,6 +61,13 @@ impl Cluster {
         let removal = self.changes.apply(Event::Removed(id)).await?;
         self.replicate(removal).await
     }
+}
+
+struct RemovalPlan {
+    removal: Removal,
+    /// The volumes that apps use on the host, including those that can fail over.
+    volumes: Vec<LostVolume>,
+    failovers: Vec<VolumePromoted>,
 }
 
 /// A volume that an app uses on the host to be removed.
@@ -75,7 +89,7 @@ struct LostVolume {
 impl LostVolume {
     /// Describes the effects of the volume's loss.
     fn change(&self, host: &str) -> Change {
-        let kind = if is_path_name(&self.name) { "folder" } else { "volume" };
+        let kind = kind_of(&self.name);
         let data = match &self.copy_on {
             Some(host) => format!(
                 "uses the {kind} of the same name on `{host}`, which has older or different data"
@@ -93,7 +107,7 @@ impl LostVolume {
             aside.map(|name| format!("; `muster volume recover {name}` then puts older data back"));
         let backup = self.restore_hint.as_ref().map(|hint| format!("; {hint}"));
         Change {
-            action: muster_api::Action::Remove,
+            action: Action::Remove,
             subject: format!("{kind} {}", self.name),
             host: host.to_owned(),
             reason: format!(
@@ -113,8 +127,8 @@ fn restore_hint(core: &Core, app: &AppName) -> String {
     format!("to continue from its backup, {down}force the removal, and run `muster restore {app}`")
 }
 
-/// Returns the effects of removing a host, and the volumes that apps use there.
-fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiError> {
+/// Returns the effects of removing a host.
+fn plan_removal(core: &Core, wanted: &str, now: WallSeconds) -> Result<RemovalPlan, ApiError> {
     let (id, name) = find(core, wanted)?;
     let after = core.without(&id);
     let mut changes = Vec::new();
@@ -139,7 +153,11 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
     // If several apps mount a volume, report one that starts without waiting for `up`.
     volumes.sort_by(|a, b| (&a.name, a.needs_up).cmp(&(&b.name, b.needs_up)));
     volumes.dedup_by(|a, b| a.name == b.name);
-    changes.extend(volumes.iter().map(|volume| volume.change(&name)));
+    let failovers = failovers_from(&view, &id, now);
+    let lost =
+        volumes.iter().filter(|it| !failovers.iter().any(|one| one.volumes.contains(&it.name)));
+    changes.extend(lost.map(|volume| volume.change(&name)));
+    failovers.iter().for_each(|failover| add_failover(&view, &id, failover, &mut changes));
     let removal = Removal {
         liveness: core.membership().liveness(&id),
         id,
@@ -149,7 +167,39 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
         stored: 0,
         alive: live_members(core).len() as u32,
     };
-    Ok((removal, volumes))
+    Ok(RemovalPlan { removal, volumes, failovers })
+}
+
+/// Adds a failover from `host` to the changes. Its replicas follow their data instead of starting anywhere.
+fn add_failover(
+    view: &ClusterView<'_>,
+    host: &HostId,
+    failover: &VolumePromoted,
+    changes: &mut Vec<Change>,
+) {
+    let VolumePromoted { app, other_apps, volumes, age_seconds, .. } = failover;
+    let change = |subject: String, reason: &str| Change {
+        action: Action::Move,
+        subject,
+        host: failover.host.clone(),
+        reason: reason.to_owned(),
+        reload: false,
+    };
+    let plans = [app].into_iter().chain(other_apps).filter_map(|app| view.plans.get(app));
+    for assignment in plans.flat_map(|plan| &plan.assignments).filter(|it| it.host == *host) {
+        if volumes.iter().any(|volume| may_mount(view, assignment, volume)) {
+            let subject = assignment.replica.to_string();
+            changes.retain(|change| change.subject != subject);
+            changes.push(change(subject, "it follows its data"));
+        }
+    }
+    let reason =
+        format!("fails over to its standby copy, which is {} old", format_age(*age_seconds));
+    changes.extend(volumes.iter().map(|name| change(format!("{} {name}", kind_of(name)), &reason)));
+}
+
+fn kind_of(data: &str) -> &'static str {
+    if is_path_name(data) { "folder" } else { "volume" }
 }
 
 /// Returns the volumes that an app uses on a host. `after` is the cluster without it.

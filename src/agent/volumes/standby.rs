@@ -12,5 +12,5 @@ pub(crate) mod sync;
 pub(crate) mod task;
 mod update;
 
-pub(crate) use self::promotion::advice;
+pub(crate) use self::promotion::{advice, failovers_from};
 pub(crate) use muster_storage::copies::name_of;

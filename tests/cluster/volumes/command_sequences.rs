@@ -27,6 +27,14 @@ impl<'a> App<'a> {
         Self { cluster, folder: cluster.compose(name, text) }
     }
 
+    /// Starts `shop` with a standby copy.
+    fn with_standby(cluster: &'a Cluster) -> Self {
+        let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
+        let shop = Self::new(cluster, "shop", &text);
+        shop.run("up --no-monitor").success();
+        shop
+    }
+
     fn run(&self, line: &str) -> CommandOutput {
         self.cluster.muster_in("h1", &self.folder, &line.split(' ').collect::<Vec<_>>())
     }
@@ -179,9 +187,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
 #[test]
 fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     let cluster = Cluster::with_images(2, &["busybox:1"]);
-    let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
-    let shop = App::new(&cluster, "shop", &text);
-    shop.run("up --no-monitor").success();
+    let shop = App::with_standby(&cluster);
     // The revision of a move from h1 must not take the volume back to h2 later.
     shop.move_to("h1");
     shop.move_to("h2");
@@ -208,9 +214,27 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.await_copy("three");
     shop.run("volume rm -y --host h1 shop_data").success();
     shop.switch_off_h2();
-    shop.run("host forget --yes --force h2").success();
+    let forget = shop.run("host forget --yes --force h2");
+    forget.assert_exit(0, "fails over to its standby copy");
+    assert!(!forget.stderr.contains("empty"), "{forget:?}");
+    shop.run("scale db=1").success();
+    assert_eq!(shop.log(), "one two three");
+}
+
+#[test]
+fn copy_that_cannot_take_over_survives_the_removal_of_its_source() {
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let shop = App::with_standby(&cluster);
+    shop.move_to("h2");
+    shop.append("one");
+    shop.await_copy("one");
+    shop.run("volume prune -y").success();
+    shop.switch_off_h2();
+    shop.run("host drain --detach h1").success();
+    shop.run("host forget --yes --force h2").assert_exit(0, "becomes a local copy");
+    shop.run("host activate --detach h1").success();
     let copy = shop.await_volume("h1", "standby copy from a lost host");
     shop.await_volume("h1", "shop data h1");
     shop.run(&format!("volume recover -y {copy}")).success();
-    assert_eq!(shop.log(), "one two three");
+    assert_eq!(shop.log(), "one");
 }

@@ -427,7 +427,10 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
             .stderr
             .contains("`muster volume failover h2`")
     });
+    // Otherwise, the folder would fail over.
+    run("h1", "MUSTER host drain --detach h1");
     sh(cluster, "h1", "MUSTER host forget --yes --force h2").assert_exit(0, "after `muster up`");
+    run("h1", "MUSTER host activate --detach h1");
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
         run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
     });

@@ -187,6 +187,21 @@ fn prepare(
     Ok((promoted, host.clone()))
 }
 
+/// Previews the failover of each set of a failed host that has an intact copy.
+pub(crate) fn failovers_from(
+    view: &ClusterView<'_>,
+    host: &HostId,
+    now: WallSeconds,
+) -> Vec<VolumePromoted> {
+    let all = standby_volumes(view).into_iter();
+    let own = all.filter(|(_, plan, group)| group.source(view, &plan.pins).as_ref() == Some(host));
+    let previews = own.filter_map(|(_, _, group)| {
+        let request = PromoteVolume { volume: group.name().to_owned(), host: None, dry_run: true };
+        prepare(view, &request, now).ok()
+    });
+    previews.map(|(found, _)| found).filter(|found| !found.damaged).collect()
+}
+
 /// Returns all volumes with copies.
 fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a Plan, Group)> {
     let plans = view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty());

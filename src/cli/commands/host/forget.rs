@@ -11,13 +11,13 @@ use muster_api::RemoveRequest;
 ///
 /// To retire a machine that still works, use `muster host rm`.
 ///
-/// Shows the plan and asks first. The replicas start elsewhere, and data that only this host has is given up. If the
-/// host comes back, it deletes its containers and keeps its volumes.
+/// Shows the plan and asks first. The replicas start elsewhere. With `--force`, data with a standby copy fails over to
+/// it, and other data is given up. If the host comes back, it deletes its containers and keeps its volumes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForgetArgs {
     /// Name or id of the host, as `muster host ls` shows it
     host: String,
-    /// Remove it even if it is alive, or has the only copy of a volume
+    /// Remove it even if it is alive, or has data
     #[arg(long)]
     force: bool,
     /// Only show what would change
