@@ -13,6 +13,8 @@ use crate::wal::{Layout, Reader, Record, number, parse_name, segment_name, segme
 
 /// Value of `state` in `pg_control` after a clean shutdown. Such a server replays nothing.
 const SHUT_DOWN: u64 = 1;
+/// PostgreSQL keeps the content of `pg_control` within one sector.
+const CONTROL_MAX: u64 = 512;
 /// Name of a segment until it is complete.
 const TEMPORARY: &str = "muster.tmp";
 
@@ -79,6 +81,12 @@ fn is_missing(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| expected.contains(&errno))
 }
 
+/// Returns true if the content of `pg_control` ends in its checksum. The length differs between versions.
+fn has_valid_checksum(control: &[u8]) -> bool {
+    let mut lengths = (52..control.len().saturating_sub(3)).step_by(4);
+    lengths.any(|at| u64::from(crc32c::crc32c(&control[..at])) == number(&control[at..at + 4]))
+}
+
 fn damage(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
@@ -122,16 +130,19 @@ impl Log {
     fn open(data: &Folder, stream: Folder, confirmed: u64) -> io::Result<Self> {
         let mut control = Vec::new();
         if let Some(file) = data.read("global/pg_control")? {
-            file.take(52).read_to_end(&mut control)?;
+            file.take(CONTROL_MAX).read_to_end(&mut control)?;
         }
         let own = data.below("pg_wal")?;
         let name = own.names()?.into_iter().find(|name| segment_name(name).is_some());
         let file = name.map(|name| own.read(&name)).transpose()?.flatten();
         let size = file.map(|file| file.metadata()).transpose()?.map(|it| it.len());
-        let Some(segment_size) = size.and_then(segment_size).filter(|_| control.len() == 52) else {
+        let Some(segment_size) = size.and_then(segment_size).filter(|_| !control.is_empty()) else {
             return Err(damage("the copy has no data directory"));
         };
-        let (system, timeline) = (number(&control[..8]), number(&control[48..]) as u32);
+        if !has_valid_checksum(&control) {
+            return Err(damage("the copy's `pg_control` is damaged"));
+        }
+        let (system, timeline) = (number(&control[..8]), number(&control[48..52]) as u32);
         let (redo, is_shut_down) =
             (number(&control[40..48]), number(&control[16..20]) == SHUT_DOWN);
         Ok(Self {

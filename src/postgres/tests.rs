@@ -11,6 +11,9 @@ use crate::{Confirmations, Received, check, check_live, install, stream};
 
 const SIZE: usize = 1 << 20;
 const LAYOUT: Layout = Layout { system: 7, timeline: 1, segment_size: SIZE as u64 };
+const CONTROL: &str = "data/global/pg_control";
+const RUNNING: u64 = 6;
+const SHUT_DOWN: u64 = 1;
 
 /// A log from position 0, with the end of each record. The first segment is not used.
 struct Log {
@@ -65,6 +68,13 @@ impl Log {
     }
 }
 
+/// Returns a `pg_control` with this `state`.
+fn control_file(state: u64) -> Vec<u8> {
+    let fields = [LAYOUT.system, 0, state, 0, 0, SIZE as u64 + 40, 1, 0];
+    let content = fields.map(u64::to_le_bytes).concat();
+    [&content[..], &crc32c::crc32c(&content).to_le_bytes(), &[0; 1000]].concat()
+}
+
 /// A copy of a running server, and a stream.
 struct Standby(TempDir);
 
@@ -74,8 +84,7 @@ impl Standby {
         for folder in ["data/global", "data/pg_wal", "stream"] {
             fs::create_dir_all(this.path(folder)).unwrap();
         }
-        let control = [LAYOUT.system, 0, 6, 0, 0, SIZE as u64 + 40, 1].map(u64::to_le_bytes);
-        fs::write(this.path("data/global/pg_control"), control.concat()).unwrap();
+        fs::write(this.path(CONTROL), control_file(RUNNING)).unwrap();
         for (name, bytes) in copy.0.segments(copy.1) {
             fs::write(this.path("data/pg_wal").join(name), bytes).unwrap();
         }
@@ -228,15 +237,16 @@ fn loss_of_the_end_is_reported() {
 fn stream_that_does_not_continue_the_copy_is_left_out() {
     let (log, other) = (Log::new(1), Log::new(2));
     let (copied, all) = (log.ends[3], log.bytes.len());
-    let changes: [fn(&Standby); 4] = [
+    let changes: [fn(&Standby); 5] = [
         |it| stream::prune(&it.path("stream"), &LAYOUT.file_name(2)).unwrap(),
         |it| stream::prune(&it.path("stream"), &LAYOUT.file_name(9)).unwrap(),
         |it| fs::remove_dir_all(it.path("stream")).unwrap(),
         |it| {
-            let mut control = fs::read(it.path("data/global/pg_control")).unwrap();
-            control[16] = 1;
-            fs::write(it.path("data/global/pg_control"), control).unwrap();
+            let mut control = control_file(RUNNING);
+            control[60] ^= 1;
+            fs::write(it.path(CONTROL), control).unwrap();
         },
+        |it| fs::write(it.path(CONTROL), control_file(SHUT_DOWN)).unwrap(),
     ];
     for (n, change) in changes.into_iter().enumerate() {
         let standby = Standby::new((&log, copied), (&log, all));

@@ -280,7 +280,7 @@ pub struct VolumePromoted {
     /// The other apps that use the volumes, and fail over with them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other_apps: BTreeSet<AppName>,
-    /// Whether the standby copy is damaged, so that the services will wait until a user has dealt with that.
+    /// Whether the standby copy is damaged, in which case the services will wait for a user.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub damaged: bool,
 }

@@ -176,11 +176,12 @@ pub struct StandbyCopy {
     pub integrity: Option<Integrity>,
 }
 
-/// The result of verifying a standby copy, which its host does once the source has failed.
+/// The result of verifying a standby copy. Hosts report damage at any time, but an intact copy only after its source has
+/// failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Integrity {
-    /// The copy has not been verified since its last update.
+    /// There is no result since the last update.
     Unverified,
     /// The copy is as its last update left it.
     Intact,

@@ -49,16 +49,18 @@ impl Position {
         self.size + if self.is_size_ahead { 0 } else { journal.size_of(&self.copy) }
     }
 
-    /// Returns true if all files have to be compared, because the last scan is too old or the copy is damaged.
-    fn is_scan_due(&mut self) -> io::Result<bool> {
-        let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
-        if is_due(self.next_scan) {
-            return Ok(true);
-        }
-        match self.checksum.filter(|_| is_due(self.next_check)) {
-            Some(expected) => Ok(self.read_checksum()? != expected),
-            None => Ok(false),
-        }
+    /// Returns true if [`Self::is_damaged`] would look at the files again.
+    pub fn is_check_due(&self) -> bool {
+        self.checksum.is_some() && is_due(self.next_check)
+    }
+
+    /// Returns true if a check is due, and finds that the copy no longer has its checksum.
+    ///
+    /// # Errors
+    ///
+    /// If the copy cannot be read.
+    pub fn is_damaged(&mut self) -> io::Result<bool> {
+        Ok(self.is_check_due() && Some(self.read_checksum()?) != self.checksum)
     }
 
     /// Returns the actual checksum of the copy. This is cheaper than a scan, so it is repeated sooner.
@@ -82,6 +84,10 @@ impl Position {
         }
         Ok((size, checksum))
     }
+}
+
+fn is_due(at: Option<Instant>) -> bool {
+    at.is_none_or(|at| at <= Instant::now())
 }
 
 /// Stores the checksums of the copies, for [`Summary::mismatch`](crate::Summary::mismatch). Call it after each update.
@@ -120,7 +126,7 @@ impl<R: Read, W: Write> Session<R, W> {
     /// Waits for the sender. Returns `None` if it closes the stream instead, as older versions do.
     pub fn open((from, to): (R, W), mut positions: Vec<Position>) -> io::Result<Option<Self>> {
         for position in &mut positions {
-            if position.is_scan_due()? {
+            if is_due(position.next_scan) || position.is_damaged()? {
                 position.cursor = None;
             }
         }

@@ -14,7 +14,8 @@ pub(super) fn with_commits(
     (keeper, copy): (&HostId, &StandbyCopy),
     mut loss: Impact,
 ) -> Impact {
-    let safe = in_sync(outage.view, keeper, copy);
+    let mut safe = in_sync(outage.view, keeper, copy);
+    safe.retain(|_| !copy.is_damaged());
     let is_here = |name: &&String| copy.logs.get(*name).is_some_and(|it| it.volume == loss.subject);
     loss.in_sync = safe.iter().filter(is_here).cloned().collect();
     let age = format_age(loss.lost_seconds.unwrap_or_default());

@@ -16,8 +16,9 @@ use muster_data_steps::{Host, damage, fallback, retire, takeover};
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::damage::copies_to_verify;
 use muster_logic::volumes::standby::work::{Order, Work, work};
-use muster_model::{HostId, PullPolicy, StandbyCopy};
-use muster_storage::copies::{CopyLocation, KEY, name_of};
+use muster_model::{HostId, Integrity, PullPolicy, StandbyCopy};
+use muster_storage::copies::{CopyLocation, KEY, blocking, name_of};
+use muster_sync::Position;
 
 /// How often this host checks what it has to do.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,6 +47,11 @@ impl Schedule {
     /// Marks the copy as busy, and returns the schedule for its task to update.
     fn begin(&mut self) -> Self {
         std::mem::replace(self, Self { is_running: true, ..Self::default() })
+    }
+
+    /// Schedules an immediate update with a full scan.
+    fn compare_all_files(&mut self) {
+        (self.due, self.baseline) = (None, None);
     }
 }
 
@@ -147,12 +153,21 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             // The interval may have become shorter.
             let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
             let has_changed = schedule.source != Some(source_of(&order));
-            if !schedule.is_running
-                && (cluster.sync.take_long_log(&order.name)
-                    || has_changed
-                    || schedule.due.is_none_or(is_due))
+            if schedule.is_running {
+                continue;
+            }
+            if cluster.sync.take_suspect_copy(&order.name) {
+                schedule.compare_all_files();
+            }
+            let mut positions = schedule.baseline.iter().flat_map(|(_, positions)| positions);
+            if cluster.sync.take_long_log(&order.name)
+                || has_changed
+                || schedule.due.is_none_or(is_due)
             {
                 rounds.push(spawn(round(Arc::clone(&cluster), order, schedule.begin()).boxed()));
+            } else if positions.any(Position::is_check_due) {
+                rounds
+                    .push(spawn(check(Arc::clone(&cluster), order.name, schedule.begin()).boxed()));
             }
         }
         for name in unverified {
@@ -215,6 +230,26 @@ async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, 
     };
     let (due, source) = (Some(due), Some(source_of(&order)));
     (order.name, Schedule { due, usual, baseline, failing_since, source, ..Schedule::default() })
+}
+
+/// Looks for damage to a copy between its updates, which may be hours apart. Returns its name and its schedule.
+async fn check(cluster: Arc<Cluster>, name: String, mut schedule: Schedule) -> (String, Schedule) {
+    let Some((stored, mut positions)) = schedule.baseline.take() else { return (name, schedule) };
+    let intact = blocking(move || {
+        let is_damaged = positions.iter_mut().any(|it| it.is_damaged().unwrap_or(true));
+        Ok((!is_damaged).then_some(positions))
+    });
+    if let Ok(Some(positions)) = intact.await {
+        return (name, Schedule { baseline: Some((stored, positions)), ..schedule });
+    }
+    tracing::warn!(copy = name, "a standby copy is damaged; comparing all its files");
+    if let Err(reason) =
+        cluster.commit(StandbyEvent::Verified(name.clone(), Integrity::Damaged)).await
+    {
+        log(&reason);
+    }
+    schedule.compare_all_files();
+    (name, schedule)
 }
 
 /// Verifies a copy whose source has failed. Returns its name and its schedule.

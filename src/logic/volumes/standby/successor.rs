@@ -27,7 +27,8 @@ pub fn successor<'a>(
     })
 }
 
-/// Returns true if the [`successor`] would change should its pending verification fail. A plan cannot choose again.
+/// Returns true if the [`successor`] is unverified and another copy could replace it. A takeover cannot be redirected
+/// once it is planned.
 pub(crate) fn awaits_verification(
     view: &ClusterView<'_>,
     subject: (&Revision, &Group),

@@ -90,10 +90,14 @@ pub fn states(
 ) -> BTreeMap<ServiceName, SyncState> {
     let state = |service: &ServiceName| {
         let (name, report) = (database_name(&group.app, service), report(view, host)?);
+        let has_every_commit = |standby: &HostId| {
+            let copy =
+                group.copy_on(view, standby).filter(|it| it.from == *host && !it.is_damaged());
+            copy.is_some_and(|copy| in_sync(view, standby, copy).contains(&name))
+        };
         if let Some(session) = report.ledger.sessions.get(&name).filter(|it| it.stage.is_open()) {
             let standby = session.standby.clone();
-            let copy = group.copy_on(view, &standby).filter(|copy| copy.from == *host);
-            if copy.is_some_and(|copy| in_sync(view, &standby, copy).contains(&name)) {
+            if has_every_commit(&standby) {
                 return Some(SyncState::InSync(standby));
             }
             if let Some(reason) = failure(view, &standby, (host, session.id)) {
@@ -104,11 +108,7 @@ pub fn states(
                 return Some(SyncState::CatchingUp(standby));
             }
         }
-        let has_every_commit = |standby: &&HostId| {
-            let copy = group.copy_on(view, standby).filter(|copy| copy.from == *host);
-            copy.is_some_and(|copy| in_sync(view, standby, copy).contains(&name))
-        };
-        if let Some(standby) = view.hosts.keys().copied().find(has_every_commit) {
+        if let Some(standby) = view.hosts.keys().copied().find(|it| has_every_commit(it)) {
             return Some(SyncState::InSync(standby.clone()));
         }
         Some(match report.notes.get(&name)?.clone() {

@@ -159,6 +159,26 @@ fn log_that_is_damaged_under_the_receiver_ends_the_session() {
     db.assert_survives_power_cut();
 }
 
+#[test]
+fn damaged_copy_is_repaired_long_before_its_next_update() {
+    let rules = "sync: true, every: 1h, failover: auto";
+    let db = Database::start(Setup { rules, ..Setup::THREE_HOSTS });
+    let part = format!("{VOLUMES}/shop_data.standby/_data/shop_data");
+    let rot = "cp -p global/pg_control /srv/time && printf rot | dd of=global/pg_control bs=1 seek=200 conv=notrunc \
+               && touch -r /srv/time global/pg_control";
+    for (damage, finding) in
+        [(rot, "`pg_control` is damaged"), ("rm PG_VERSION", "a standby copy is damaged")]
+    {
+        let Session { standby, .. } = &db.await_in_sync();
+        db.run_on(standby, &format!("cd {part} && {damage}"));
+        wait_for("the copy has been repaired", LONG_TIMEOUT, || {
+            let log = db.output_of(standby, "agent");
+            log.split_once(finding).is_some_and(|(_, rest)| rest.contains("updated a standby copy"))
+        });
+    }
+    db.assert_survives_power_cut();
+}
+
 /// The standby fails first, so it cannot record where the log ends.
 #[test]
 fn unverified_log_is_not_reported_as_complete() {

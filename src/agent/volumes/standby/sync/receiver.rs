@@ -134,7 +134,7 @@ async fn receive(
         record_end(cluster, order, &confirmed, true).await;
     };
     let problem = async {
-        // From the end of the connection on, a takeover may change the copy. It checks the log itself.
+        // Once the connection has ended, a takeover may change the copy, and checks the log itself.
         let damage = scrub::run(cluster, (copy, &location), order, &confirmed);
         let damage = disconnected.run_until_cancelled(damage);
         // Commits go on until the other host has released them.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::shared::lock;
 use crate::cluster::Cluster;
 use muster_logic::volumes::standby::sync::Incoming;
 use muster_storage::copies::{CopyLocation, blocking};
@@ -32,6 +33,7 @@ pub(super) async fn run(
         } else if let Ok(_guard) = cluster.mover.lock(copy, pause).await
             && let Err(reason) = verify(location, order, confirmed).await
         {
+            lock(&cluster.sync.suspect).insert(copy.to_owned());
             return reason;
         }
     }

@@ -38,6 +38,8 @@ pub(crate) struct Replication {
     pub(super) active: Mutex<BTreeSet<PathBuf>>,
     /// The copies that should be updated early, because their log is long.
     pub(super) long: Mutex<BTreeSet<String>>,
+    /// The copies on which a log could not be replayed. The damage may be in the copy instead of the log.
+    pub(super) suspect: Mutex<BTreeSet<String>>,
 }
 
 impl Replication {
@@ -49,6 +51,7 @@ impl Replication {
             awaited: Mutex::default(),
             active: Mutex::default(),
             long: Mutex::default(),
+            suspect: Mutex::default(),
         }
     }
 
@@ -73,6 +76,11 @@ impl Replication {
     /// Returns true once if the log of a copy is long.
     pub(crate) fn take_long_log(&self, copy: &str) -> bool {
         lock(&self.long).remove(copy)
+    }
+
+    /// Returns true once if a copy may be damaged.
+    pub(crate) fn take_suspect_copy(&self, copy: &str) -> bool {
+        lock(&self.suspect).remove(copy)
     }
 }
 
