@@ -5,6 +5,7 @@
 //! the old copy.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 
 use super::moves::records::{self, is_list_stale};
 use super::moves::{destination, incoming};
@@ -67,9 +68,28 @@ pub(crate) fn recipient<'a>(
     volume: &str,
     host: &HostId,
 ) -> Option<&'a HostId> {
-    let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
-    let to = lost_to(view, volume, host).or(recorded).filter(|to| view.hosts.contains_key(to))?;
+    let to = lost_to(view, volume, host).or(recorded_recipient(view, volume, host))?;
+    let to = if view.hosts.contains_key(to) { to } else { later_owner(view, volume, host)? };
     awaits_takeover(view, volume, host).is_none().then_some(to)
+}
+
+fn recorded_recipient<'a>(
+    view: &ClusterView<'a>,
+    volume: &str,
+    host: &HostId,
+) -> Option<&'a HostId> {
+    view.state.standbys_of(host)?.handed_over.get(volume)
+}
+
+/// Returns the host that has a volume now, after the one that got it from `host` has been removed. That host's records
+/// are gone, so only plans can tell whether the volume moved on or failed over first.
+fn later_owner<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
+    let pins = view.plans.values().filter_map(|plan| plan.pins.get(volume));
+    let mut owners = pins.filter_map(|pinned| {
+        let chain = successors(Some(pinned), |at| recorded_recipient(view, volume, at));
+        chain.take(view.hosts.len() + 1).last()
+    });
+    owners.find(|owner| *owner != host && has_or_awaits(view, volume, owner))
 }
 
 /// Returns the new host after a takeover that `host` has not recorded yet.
@@ -256,10 +276,17 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         })
 }
 
-/// Returns the handovers of this host that still apply.
+/// Returns the handovers of this host that still apply. A takeover to this host needs one to label the old files.
 pub fn valid(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
     let own = view.state.standbys_of(view.me).map(|report| report.handed_over.clone());
     let mut own = own.unwrap_or_default();
-    own.retain(|volume, _| handover(view, volume, view.me).is_some());
+    own.retain(|volume, to| match handover(view, volume, view.me) {
+        Some(Handover::Done(owner)) if !view.hosts.contains_key(to) => {
+            to.clone_from(owner);
+            true
+        }
+        Some(_) => true,
+        None => awaits_takeover(view, volume, view.me).is_some(),
+    });
     own
 }

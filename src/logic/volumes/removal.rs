@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::handover::awaits_takeover;
+use super::handover::{awaits_takeover, pending_takeovers};
 use super::standby::SUFFIX;
 use super::{folder_of_volume, last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
@@ -176,8 +176,14 @@ pub fn order(
     let removal =
         view.state.winner(app).filter(|revision| revision.intent == Intent::RemoveWithVolumes)?;
     let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
+    // Let another app's takeover finish first. If it were interrupted, it would wait for the deleted volume.
+    let pending = pending_takeovers(view).filter(|(_, takeover)| takeover.host == *view.me);
     Some(RemovalOrder {
-        spared: spared.map(|(name, _)| name.clone()).collect(),
+        spared: spared
+            .map(|(name, _)| name)
+            .chain(pending.map(|(name, _)| name))
+            .cloned()
+            .collect(),
         is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
     })
 }

@@ -201,6 +201,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
         cluster.exec("h1", &["grep", "one", "/var/lib/docker/volumes/shop_data/_data/log"]).code
             == 0
     });
+    shop.await_volume("h1", "left by a move");
     shop.run("scale db=1").success();
     shop.append("two");
     shop.run("restart db").success();
