@@ -22,7 +22,7 @@ pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_DEPLOY_TOKEN";
 const NEW_TOKEN_HINT: &str =
     "ask an operator for a new one from `muster access token create -p APP`";
 /// Age at which the list of members is updated.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum time that a finished command waits for the update.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 

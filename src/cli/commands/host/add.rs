@@ -224,7 +224,7 @@ async fn add(
     for (line, result) in lines.into_iter().zip(&results) {
         line.finish(result);
     }
-    // Otherwise, the context could not reach the new hosts if the first host failed within the next hour.
+    // Otherwise, the context could not reach the new hosts if the first host failed before the next refresh.
     if let Some(remote) = created.as_ref().or(context.elsewhere.as_ref())
         && let Err(error) = remote.refresh_after(Duration::ZERO).await
     {
