@@ -147,7 +147,10 @@ impl<'p> Progress<'p> {
                 if self.failures.contains(&failure) {
                     continue;
                 }
-                self.failures.extend((status(replica) == Status::Failed).then_some(failure));
+                // A start that waits for something is retried too.
+                let will_retry =
+                    status(replica) == Status::Failed || replica.phase == Some(Phase::Pending);
+                self.failures.extend(will_retry.then_some(failure));
             }
             let name = (self.name)(replica);
             let host = match replica.host.as_str() {

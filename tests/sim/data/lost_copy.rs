@@ -46,7 +46,7 @@ pub(crate) fn waits_until_it_is_given_up() {
     assert!(aside.any(|(host, writes)| *host == source && writes.contains(&last)));
 }
 
-/// Either of two copies loses its files when the host or the disk with the original fails.
+/// Either of two copies loses its files after the host or the disk with the original has failed.
 pub(crate) fn intact_copy_takes_over() {
     let faults = [Action::PowerOffOwner, Action::LoseDisk];
     for (fault, index) in faults.into_iter().flat_map(|fault| [(fault, 0), (fault, 1)]) {
@@ -55,7 +55,8 @@ pub(crate) fn intact_copy_takes_over() {
         let has_copy = |host: &usize| !model.world.contents.copied(*host, FOLDER).is_empty();
         let keepers = Vec::from_iter(model.members().filter(has_copy));
         let (damaged, intact) = (keepers[index], keepers[1 - index]);
-        model.act(0, fault).expect("the app runs");
+        // The first verification is over by then.
+        model.take((0, fault, 10_000)).expect("the app runs");
         let copies = model.world.contents.copies.iter_mut().filter(|((on, _), _)| *on == damaged);
         copies.for_each(|(_, (_, parts))| _ = parts.remove(FOLDER));
         model.advance(RECOVERY_TIME);

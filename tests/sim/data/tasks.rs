@@ -118,7 +118,7 @@ impl World {
         };
         let view = core.view();
         let Work { orders, unneeded, orphaned, former, takeovers } = work(&view, self.wall(host));
-        let (cancelled, unverified) = (handover::cancelled(&view), copies_to_verify(&view));
+        let (cancelled, to_verify) = (handover::cancelled(&view), copies_to_verify(&view));
         let n_fallbacks = view.state.standbys_of(view.me).map_or(0, |own| own.fallbacks.len());
         let reported =
             view.state.standbys_of(view.me).into_iter().flat_map(|own| own.copies.keys());
@@ -151,7 +151,7 @@ impl World {
                 }
             });
         }
-        for name in unverified {
+        for name in to_verify {
             self.spawn(host, format!("verify {name}"), async move |agent| {
                 _ = damage::verify(&agent, &name).await;
             });

@@ -24,7 +24,7 @@ use muster_sync::Position;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause after an update that failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// A copy that stays damaged is verified again after this many times as long as its verification took.
+/// The pause between two verifications of a copy lasts this many times as long as the first of them.
 const VERIFICATION_PAUSE_FACTOR: u32 = 20;
 
 /// Carried from one update of a copy to the next.
@@ -106,8 +106,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let view = core.view();
             (work(&view, now), copies_to_verify(&view), reported(core), has_fallbacks(core))
         };
-        let Ok((found, unverified, reported, has_fallbacks)) = cluster.core.query(read).await
-        else {
+        let Ok((found, to_verify, reported, has_fallbacks)) = cluster.core.query(read).await else {
             return;
         };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
@@ -170,7 +169,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                     .push(spawn(check(Arc::clone(&cluster), order.name, schedule.begin()).boxed()));
             }
         }
-        for name in unverified {
+        for name in to_verify {
             let schedule = schedules.entry(name.clone()).or_default();
             if !schedule.is_running && schedule.next_verification.is_none_or(|at| at <= polled) {
                 rounds.push(spawn(verify(Arc::clone(&cluster), name, schedule.begin()).boxed()));

@@ -9,7 +9,7 @@ use crate::view::ClusterView;
 use crate::volumes::aside::{Reason, SetAsideVolume};
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::missing::{forget_command, lacks_original};
-use muster_model::{AppName, HostId, Integrity, Liveness, StandbyCopy, Takeover, is_within};
+use muster_model::{AppName, HostId, Intent, Liveness, StandbyCopy, Takeover, is_within};
 
 /// What is wrong with the copy of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,18 +46,21 @@ impl Damage {
     }
 }
 
-/// Returns the copies that this host should verify: their source has failed, and no plan has chosen a successor yet.
-/// Includes damaged copies, since a user may put their files back.
+/// Returns the copies that this host should keep verifying: a running app waits for their source, and no plan has chosen
+/// a successor yet. One result is not enough, since a manual failover may come days later.
 pub fn copies_to_verify(view: &ClusterView<'_>) -> Vec<String> {
+    let is_used = |volume: &String| {
+        view.plans.values().any(|plan| plan.intent == Intent::Run && plan.pins.contains_key(volume))
+    };
+    let is_chosen = |volume: &String| awaits_takeover(view, volume, view.me).is_some();
     let is_candidate = |copy: &StandbyCopy| {
-        let has_failed = view.liveness(&copy.from) != Liveness::Alive || lacks_original(view, copy);
-        let is_chosen = |volume: &String| awaits_takeover(view, volume, view.me).is_some();
-        has_failed && !copy.volumes.iter().any(is_chosen) && !is_superseded(view, copy)
+        (view.liveness(&copy.from) != Liveness::Alive || lacks_original(view, copy))
+            && copy.volumes.iter().any(is_used)
+            && !copy.volumes.iter().any(is_chosen)
+            && !is_superseded(view, copy)
     };
     let own = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.copies);
-    let due =
-        own.filter(|(_, copy)| copy.integrity != Some(Integrity::Intact) && is_candidate(copy));
-    due.map(|(name, _)| name.clone()).collect()
+    own.filter(|(_, copy)| is_candidate(copy)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns why the services of a takeover wait, given the damage to each volume.

@@ -12,19 +12,15 @@ fn protect<'c>(cluster: &'c Cluster, every: &str) -> App<'c> {
     app
 }
 
-/// Powers h1 off and damages the copy on `standby`, whose agent sees neither before both have happened.
-fn fail_with_damaged_copy(cluster: &Cluster, standby: &str, damage: &str) {
-    cluster.control(&["stop", standby, "agent", "STOP"]);
-    cluster.control(&["kill", "h1"]);
-    sh(cluster, standby, damage).success();
-    cluster.control(&["stop", standby, "agent", "CONT"]);
-}
-
 #[test]
 fn copy_that_lost_a_file_does_not_take_over() {
     let cluster = &with_disks(2, &["busybox:1"]);
     let app = protect(cluster, "1h");
-    fail_with_damaged_copy(cluster, "h2", &format!("mv {COPIED}/two pool/"));
+    cluster.control(&["kill", "h1"]);
+    wait_for("the copy has passed a verification", LONG_TIMEOUT, || {
+        cluster.output_of("h2", "agent").contains("integrity=Intact")
+    });
+    sh(cluster, "h2", &format!("mv {COPIED}/two pool/")).success();
     cluster.await_alive("h2", 1);
     await_output(cluster, "h2", "MUSTER volume ls", "h2, damaged");
     await_output(cluster, "h2", "MUSTER volume failover --dry-run notes", "damaged");
@@ -50,7 +46,11 @@ fn intact_copy_takes_over_instead_of_a_newer_damaged_one() {
     let whatif: String = whatif.split_whitespace().collect();
     let (chosen, other) = if whatif.contains(r#""to":"h2""#) { ("h2", "h3") } else { ("h3", "h2") };
     assert!(whatif.contains(&format!(r#""to":"{chosen}""#)), "{whatif}");
-    fail_with_damaged_copy(cluster, chosen, &format!("rm {COPIED}/two"));
+    // The agent would repair its copy while h1 is up.
+    cluster.control(&["stop", chosen, "agent", "STOP"]);
+    sh(cluster, chosen, &format!("rm {COPIED}/two")).success();
+    cluster.control(&["kill", "h1"]);
+    cluster.control(&["stop", chosen, "agent", "CONT"]);
     app.assert_runs(other, "one two");
 }
 
