@@ -32,6 +32,14 @@ const ALERT_SECONDS: u64 = 3600;
 /// Seconds after which an incomplete takeover raises an alert, unless its copy is known to be damaged.
 const STALL_THRESHOLD_SECONDS: u64 = 60;
 
+/// Names the host that a takeover has left, in backticks. A removed host no longer has a name.
+pub fn former_host(view: &ClusterView<'_>, takeover: &Takeover) -> String {
+    match view.state.is_removed(&takeover.from) {
+        true => "a removed host".to_owned(),
+        false => format!("`{}`", view.host_name(&takeover.from)),
+    }
+}
+
 /// Returns the subject and message of an alert for each app whose takeover does not complete.
 pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, String)> {
     let describe = |Plan { app, takeovers, .. }: &Plan| {
@@ -45,9 +53,9 @@ pub fn stalled_failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(Stri
                 || copies.any(|copy| copy.is_damaged() && copy.volumes.contains(*volume)))
                 && awaits_takeover(view, volume, &takeover.host).is_some()
         })?;
-        let [from, to] = [&takeover.from, &takeover.host].map(|host| view.host_name(host));
+        let (from, to) = (former_host(view, takeover), view.host_name(&takeover.host));
         let message = format!(
-            "app `{app}` has not completed its failover from `{from}` to `{to}`; \
+            "app `{app}` has not completed its failover from {from} to `{to}`; \
              `muster ps -p {app}` says why"
         );
         Some((format!("{app}.stalled"), message))
@@ -85,16 +93,17 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, Stri
         };
         let (mut from, mut to, mut old) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (volume, takeover) in all {
-            from.insert(view.host_name(&takeover.from));
+            from.insert(former_host(view, takeover));
             to.insert(view.host_name(&takeover.host));
             let (original, at) = (volume.clone(), takeover.at);
             old.insert(SetAsideVolume { original, reason: Reason::Superseded, at }.name());
         }
         let keeps = if from.len() == 1 { "keeps" } else { "keep" };
-        let [from, to, old] = [from, to, old].map(|names| Vec::from_iter(names).join("`, `"));
-        let mut message = format!("app `{app}` failed over from `{from}` to `{to}`{loss}");
-        if !outcomes.is_recovered {
-            message += &format!("; once the old data is back, `{from}` {keeps} it as `{old}`");
+        let [to, old] = [to, old].map(|names| Vec::from_iter(names).join("`, `"));
+        let from = Vec::from_iter(from).join(", ");
+        let mut message = format!("app `{app}` failed over from {from} to `{to}`{loss}");
+        if !outcomes.is_recovered && !view.state.is_removed(&takeover.from) {
+            message += &format!("; once the old data is back, {from} {keeps} it as `{old}`");
         }
         Some((failover_subject(&app, takeover.at), message))
     };
@@ -115,7 +124,12 @@ pub(super) fn annotate_standbys(
             let is_current = !takeover.moved && from == Some(&takeover.host);
             is_current && wall.0.saturating_sub(takeover.at.0) < RECENT_SECONDS
         };
-        let takeovers = group.volumes.keys().filter_map(|name| plan.takeovers.get_key_value(name));
+        // Another app that uses the data may have planned the takeover.
+        let last_takeover = |name: &String| {
+            let all = view.plans.values().filter_map(|it| it.takeovers.get_key_value(name));
+            all.chain(plan.takeovers.get_key_value(name)).max_by_key(|(_, it)| it.number)
+        };
+        let takeovers = group.volumes.keys().filter_map(last_takeover);
         let takeovers = BTreeMap::from_iter(takeovers.filter(|(_, takeover)| is_recent(takeover)));
         let number = group.last_takeover(view);
         let source = group.source(view, &plan.pins);
@@ -184,7 +198,7 @@ pub(super) fn annotate_standbys(
                 let age = takeover.at.0.saturating_sub(takeover.copied.0);
                 let all = takeovers.iter().map(|(volume, takeover)| (*volume, *takeover));
                 let loss = Outcomes::of(view, &revision.app, all).describe_one(&database, age);
-                let from = view.host_name(&takeover.from);
+                let from = former_host(view, takeover);
                 // The reason why the replica is not running is more important.
                 replica.reason.get_or_insert_with(|| {
                     // Commands that follow a replica print each change of this text.
@@ -192,7 +206,7 @@ pub(super) fn annotate_standbys(
                         0..120 => "just now".to_owned(),
                         seconds => format!("{} ago", format_age(seconds)),
                     };
-                    format!("failed over from `{from}`{loss} ({when})")
+                    format!("failed over from {from}{loss} ({when})")
                 });
             }
         }

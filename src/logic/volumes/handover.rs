@@ -13,7 +13,7 @@ pub use crate::legacy::handover::{
     cancelled, may_hand_over, never_arrived, other_recipient, outdated,
 };
 use crate::view::ClusterView;
-use muster_model::{AppName, HostId, Liveness, Plan, Takeover};
+use muster_model::{AppName, HostId, Intent, Liveness, Plan, Takeover};
 
 /// Why a host's copy is stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,8 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
-        if view.has_volume(at, &incoming(volume))
+        if !view.hosts.contains_key(at)
+            || view.has_volume(at, &incoming(volume))
             || records::is_receiving(view, volume, at)
             || awaits_takeover(view, volume, at).is_some()
             || !view.has_volume(at, volume) && is_list_stale(view, at)
@@ -61,7 +62,7 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     }
 }
 
-/// Returns the member that got a volume from a host, unless a standby copy is bringing it back. Until a host has
+/// Returns the host that got a volume from a host, unless a standby copy is bringing it back. Until a host has
 /// recorded a takeover, the plan says so.
 pub(crate) fn recipient<'a>(
     view: &ClusterView<'a>,
@@ -69,7 +70,7 @@ pub(crate) fn recipient<'a>(
     host: &HostId,
 ) -> Option<&'a HostId> {
     let to = lost_to(view, volume, host).or(recorded_recipient(view, volume, host))?;
-    let to = if view.hosts.contains_key(to) { to } else { later_owner(view, volume, host)? };
+    let to = if view.hosts.contains_key(to) { to } else { later_owner(view, volume, (host, to))? };
     awaits_takeover(view, volume, host).is_none().then_some(to)
 }
 
@@ -81,15 +82,23 @@ fn recorded_recipient<'a>(
     view.state.standbys_of(host)?.handed_over.get(volume)
 }
 
-/// Returns the host that has a volume now, after the one that got it from `host` has been removed. That host's records
-/// are gone, so only plans can tell whether the volume moved on or failed over first.
-fn later_owner<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
+/// Returns the host that has a volume now, after `host` has handed it to one that is `removed`. That host's records are
+/// gone, so only plans can tell whether the volume moved on or failed over first. Returns `removed` until the plans of
+/// all running apps have caught up.
+fn later_owner<'a>(
+    view: &ClusterView<'a>,
+    volume: &str,
+    (host, removed): (&HostId, &'a HostId),
+) -> Option<&'a HostId> {
+    let is_behind =
+        |plan: &&Plan| plan.intent == Intent::Run && plan.pins.get(volume) == Some(removed);
     let pins = view.plans.values().filter_map(|plan| plan.pins.get(volume));
     let mut owners = pins.filter_map(|pinned| {
         let chain = successors(Some(pinned), |at| recorded_recipient(view, volume, at));
         chain.take(view.hosts.len() + 1).last()
     });
-    owners.find(|owner| *owner != host && has_or_awaits(view, volume, owner))
+    let owner = owners.find(|owner| *owner != host && has_or_awaits(view, volume, owner));
+    owner.or_else(|| view.plans.values().any(is_behind).then_some(removed))
 }
 
 /// Returns the new host after a takeover that `host` has not recorded yet.

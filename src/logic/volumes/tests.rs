@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::aside::{self, Reason, SetAsideVolume};
+use super::handover::{Handover, handover};
 use super::moves::{self, drop_inherited_locations};
 use super::removal::{Removal, spared};
 use crate::placement::locate::{LocateInput, locate};
@@ -165,6 +166,30 @@ fn order_changes_no_location_until_the_source_hands_the_data_over() {
     assert!(cluster.look(|view| moves::is_settling(view, &app())));
     assert_eq!(cluster.settle().assignments[0].host, host(2));
     assert!(!cluster.look(|view| moves::is_settling(view, &app())));
+}
+
+#[test]
+fn old_copy_only_counts_again_if_no_plan_has_a_later_owner() {
+    for (owner, expected) in [(3, Some(3)), (1, None)] {
+        let mut cluster = ordered(3);
+        cluster.settle();
+        cluster.hand_over(DATA, 1, 2);
+        let mut plan = cluster.settle();
+        cluster.add_volume(3, DATA);
+        cluster.remove(2);
+        let found = |cluster: &Cluster| {
+            cluster.look(|view| match handover(view, DATA, &host(1))? {
+                Handover::Pending(to) => Some(Err(host_number(to))),
+                Handover::Done(to) => Some(Ok(host_number(to))),
+            })
+        };
+        assert_eq!(found(&cluster), Some(Err(2)), "the plan may not know of a takeover yet");
+
+        plan.pins.insert(DATA.to_owned(), host(owner));
+        plan.number += 1;
+        cluster.planned_by(1, plan);
+        assert_eq!(found(&cluster), expected.map(Ok));
+    }
 }
 
 #[test]

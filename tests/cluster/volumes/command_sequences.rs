@@ -239,3 +239,41 @@ fn copy_that_cannot_take_over_survives_the_removal_of_its_source() {
     shop.run(&format!("volume recover -y {copy}")).success();
     assert_eq!(shop.log(), "one");
 }
+
+#[test]
+fn forced_removal_takes_both_users_of_a_moved_volume_to_its_copy() {
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    let text = SHOP
+        .replace("'trap ", "'echo start >>/data/starts; trap ")
+        .replace("  data:\n", "  data:\n    name: shared\n    x-standby: {every: 10s}\n");
+    let apps = ["blog", "shop"].map(|name| App::new(&cluster, name, &text));
+    let blog = &apps[0];
+    blog.run("up --no-monitor").success();
+    blog.run("volume mv --replace shared h1").success();
+    apps[1].run("up --no-monitor").success();
+    // So the standby copy goes to h2, and h1 keeps the files from before the move.
+    blog.run("volume mv --replace shared h3").success();
+    blog.run("host drain --detach h1").success();
+    blog.append("one");
+    let log = "/var/lib/docker/volumes/shared.standby/_data/shared/log";
+    wait_for("h2 has a copy", LONG_TIMEOUT, || {
+        cluster.exec("h2", &["grep", "one", log]).code == 0
+            && blog.run("volume ls").stdout.contains("h2, ")
+    });
+    let old_starts =
+        || cluster.exec("h1", &["cat", "/var/lib/docker/volumes/shared/_data/starts"]).success();
+    let before = old_starts();
+    cluster.control(&["kill", "h3"]);
+    wait_for("h3 is dead", LONG_TIMEOUT, || blog.run("volume failover --dry-run shared").code == 0);
+    blog.run("host activate --detach h1").success();
+
+    blog.run("host forget --yes --force h3").assert_exit(0, "fails over to its standby copy");
+    wait_for("both apps run on h2", LONG_TIMEOUT, || cluster.containers("h2", "db").len() == 2);
+    assert_eq!(apps.each_ref().map(App::log), ["one", "one"]);
+    assert_eq!(old_starts(), before, "a container has started on the old files");
+    for app in &apps {
+        wait_for("`ps` reports the loss", LONG_TIMEOUT, || {
+            app.run("ps --json").stdout.contains("failed over from a removed host, losing the last")
+        });
+    }
+}

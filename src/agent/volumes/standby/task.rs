@@ -24,7 +24,7 @@ use muster_sync::Position;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause after an update that failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// The pause between two verifications of a copy lasts this many times as long as the first of them.
+/// The pause after a verification, as a multiple of its duration.
 const VERIFICATION_PAUSE_FACTOR: u32 = 20;
 
 /// Carried from one update of a copy to the next.

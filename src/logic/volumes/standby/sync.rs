@@ -341,9 +341,7 @@ fn standbys(
     let chosen: BTreeSet<&HostId> = ours.map(|session| &session.standby).collect();
     hosts.sort_by_key(|host| (!chosen.contains(host), view.liveness(host) != Liveness::Alive));
     if hosts.is_empty() {
-        return Err(SyncNote::Interrupted(
-            "no running host has a copy from its current host yet".to_owned(),
-        ));
+        return Err(SyncNote::Interrupted("no running host has a usable standby copy".to_owned()));
     }
     Ok(hosts.into_iter().cloned().collect())
 }

@@ -5,6 +5,7 @@ use muster_api::ClusterEventKind;
 use muster_logic::view::ClusterView;
 use muster_model::{AppName, Liveness, Takeover};
 use muster_views::format_age;
+use muster_views::standbys::former_host;
 use muster_views::sync::outcomes::Outcomes;
 
 /// Returns `None` until the new host has completed the takeover.
@@ -17,11 +18,11 @@ pub(super) fn takeover_event(
     if outcomes.is_pending() {
         return None;
     }
-    let [host, from] = [&takeover.host, &takeover.from].map(|host| view.host_name(host));
+    let (host, from) = (view.host_name(&takeover.host), former_host(view, takeover));
     let seconds = takeover.at.0.saturating_sub(takeover.copied.0);
     let cause = match view.liveness(&takeover.from) {
-        Liveness::Alive if !takeover.was_down => format!("the data on `{from}` is missing"),
-        _ => format!("`{from}` went down"),
+        Liveness::Alive if !takeover.was_down => format!("the data on {from} is missing"),
+        _ => format!("{from} went down"),
     };
     let message = match outcomes.describe(seconds) {
         Some(losses) => {

@@ -13,7 +13,7 @@ use muster_storage::copies::{CopyLocation, blocking};
 
 /// Shortest pause between two passes.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// A pause lasts this many times as long as the pass before it, so that a long log does not slow commits down.
+/// The pause after a pass, as a multiple of its duration, so that a long log does not slow commits down.
 const PAUSE_FACTOR: u32 = 20;
 
 /// Runs until a copy and its log can no longer restore every confirmed commit, and returns why.
