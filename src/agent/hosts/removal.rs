@@ -153,7 +153,7 @@ fn plan_removal(core: &Core, wanted: &str, now: WallSeconds) -> Result<RemovalPl
     // If several apps mount a volume, report one that starts without waiting for `up`.
     volumes.sort_by(|a, b| (&a.name, a.needs_up).cmp(&(&b.name, b.needs_up)));
     volumes.dedup_by(|a, b| a.name == b.name);
-    let failovers = failovers_from(&view, &id, now);
+    let failovers = failovers_from(core, &id, now);
     let lost =
         volumes.iter().filter(|it| !failovers.iter().any(|one| one.volumes.contains(&it.name)));
     changes.extend(lost.map(|volume| volume.change(&name)));

@@ -187,19 +187,24 @@ fn prepare(
     Ok((promoted, host.clone()))
 }
 
-/// Previews the failover of each set of a failed host that has an intact copy.
-pub(crate) fn failovers_from(
-    view: &ClusterView<'_>,
-    host: &HostId,
-    now: WallSeconds,
-) -> Vec<VolumePromoted> {
+/// Previews the failover of each set of a failed host that has an intact copy on a host with a working Docker.
+pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Vec<VolumePromoted> {
+    let view = &core.view();
     let all = standby_volumes(view).into_iter();
     let own = all.filter(|(_, plan, group)| group.source(view, &plan.pins).as_ref() == Some(host));
     let previews = own.filter_map(|(_, _, group)| {
         let request = PromoteVolume { volume: group.name().to_owned(), host: None, dry_run: true };
         prepare(view, &request, now).ok()
     });
-    previews.map(|(found, _)| found).filter(|found| !found.damaged).collect()
+    // Until this host has reached its Docker, its record is the one from before the agent's start.
+    let has_docker = |host: &HostId| {
+        view.hosts.get(host).is_some_and(|it| !it.facts.engine_version.is_empty())
+            && (host != view.me || core.has_observed())
+    };
+    previews
+        .filter(|(found, to)| !found.damaged && has_docker(to))
+        .map(|(found, _)| found)
+        .collect()
 }
 
 /// Returns all volumes with copies.
