@@ -93,11 +93,14 @@ fn later_owner<'a>(
     let is_behind =
         |plan: &&Plan| plan.intent == Intent::Run && plan.pins.get(volume) == Some(removed);
     let pins = view.plans.values().filter_map(|plan| plan.pins.get(volume));
-    let mut owners = pins.filter_map(|pinned| {
-        let chain = successors(Some(pinned), |at| recorded_recipient(view, volume, at));
-        chain.take(view.hosts.len() + 1).last()
-    });
-    let owner = owners.find(|owner| *owner != host && has_or_awaits(view, volume, owner));
+    // A host that takes the volume over may still have the record of an earlier move.
+    let next = |at: &&'a HostId| {
+        recorded_recipient(view, volume, at).filter(|_| awaits_takeover(view, volume, at).is_none())
+    };
+    let mut owners =
+        pins.filter_map(|pinned| successors(Some(pinned), next).take(view.hosts.len() + 1).last());
+    let owner = owners
+        .find(|at| *at != host && (has_or_awaits(view, volume, at) || is_list_stale(view, at)));
     owner.or_else(|| view.plans.values().any(is_behind).then_some(removed))
 }
 

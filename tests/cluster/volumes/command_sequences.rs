@@ -190,6 +190,7 @@ fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     let shop = App::with_standby(&cluster);
     // The revision of a move from h1 must not take the volume back to h2 later.
     shop.move_to("h1");
+    shop.exec("touch /data/log");
     shop.move_to("h2");
     shop.append("one");
     shop.await_copy("one");
@@ -249,7 +250,9 @@ fn forced_removal_takes_both_users_of_a_moved_volume_to_its_copy() {
     let apps = ["blog", "shop"].map(|name| App::new(&cluster, name, &text));
     let blog = &apps[0];
     blog.run("up --no-monitor").success();
-    blog.run("volume mv --replace shared h1").success();
+    for host in ["h2", "h1"] {
+        blog.run(&format!("volume mv --replace shared {host}")).success();
+    }
     apps[1].run("up --no-monitor").success();
     // So the standby copy goes to h2, and h1 keeps the files from before the move.
     blog.run("volume mv --replace shared h3").success();
