@@ -15,6 +15,7 @@ mod backups;
 mod commands;
 pub(crate) mod contents;
 mod folders;
+pub(crate) mod forced_removal;
 mod host;
 pub(crate) mod interrupted_moves;
 pub(crate) mod late_removal;

@@ -358,8 +358,8 @@ impl Model {
         Some(())
     }
 
-    /// Promotes the standby copy. The user has made sure that the old host is off.
-    pub(super) fn promote(&mut self, at: usize) -> Option<()> {
+    /// Asks the coordinator to promote the standby copy. Returns the old host, which is off.
+    pub(super) fn request_promotion(&mut self, at: usize) -> Option<usize> {
         let (name, view) = (self.shared(), self.core(at).view());
         let (revision, group) = [App::Shop, App::Blog].into_iter().find_map(|app| {
             let revision = self.running(at, app)?;
@@ -383,6 +383,12 @@ impl Model {
             ledger.confirmed.retain(|write| copy.contains(write));
         }
         self.world.event(coordinator, Event::Promoted(name.to_owned(), host));
+        Some(old)
+    }
+
+    /// Promotes the standby copy. The user has made sure that the old host is off.
+    pub(super) fn promote(&mut self, at: usize) -> Option<()> {
+        let old = self.request_promotion(at)?;
         self.advance(CONFIRMATION_DELAY);
         if self.world.witness.is_used {
             // Documented limit: the witness must record the promotion before the old host returns.

@@ -1,0 +1,31 @@
+//! `host forget --force` fails over and removes the host at once, so other hosts may hear of either first.
+
+use std::time::Duration;
+
+use muster_logic::core::Event;
+
+use super::{Action, BLOG_VOLUME, Hosts, Model, Setup, Shared, VOLUME};
+
+/// Both apps continue on the standby copy, although earlier moves have left old files on the other hosts. `route` lists
+/// the target of each move as an offset from the first owner.
+pub(crate) fn passes_over_old_files(n_hosts: usize, route: &[usize], seed: u64) {
+    let setup = Setup { hosts: Hosts::Auto(n_hosts), shared: Shared::FolderOfOtherService };
+    let mut model = Model::launch(setup, seed, true);
+    let first = model.owner().expect("the app runs");
+    for to in route.iter().map(|offset| (first + offset) % n_hosts) {
+        model.take((to, Action::Move(to, true), 10_000)).expect("nothing is in the way");
+    }
+    // Long enough for the host to count as dead, but not for an automatic failover.
+    model.take((0, Action::PowerOffOwner, 8_000)).expect("the app runs");
+    let others = model.world.others(model.owner().expect("its disk has the data"));
+    let at = others[seed as usize % others.len()];
+
+    let old = model.request_promotion(at).expect("it has a standby copy");
+    assert!(model.world.change(at, Event::Removed(model.world.hosts[old].id.clone())));
+    model.removed = Some(old);
+    model.advance(Duration::from_secs(30));
+    let owner = model.owner().expect("a host is left");
+    for volume in [VOLUME, BLOG_VOLUME] {
+        assert!(model.world.is_mounted(owner, volume), "`{volume}` is not in use on the new host");
+    }
+}
