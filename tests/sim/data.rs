@@ -361,8 +361,10 @@ impl Model {
                 continue;
             };
             let host = index[&new.host];
-            let copies = [contents.of(host, name), self.world.successor_files(host, name)];
-            ledger.confirmed.retain(|write| copies.iter().any(|copy| copy.contains(write)));
+            // Until the copy has been installed, other files may be under its name, such as those of a failed move.
+            let copy = Some(self.world.successor_files(host, name)).filter(|it| !it.is_empty());
+            let copy = copy.unwrap_or_else(|| contents.of(host, name));
+            ledger.confirmed.retain(|write| copy.contains(write));
             ledger.n_takeovers = new.number;
         }
     }
