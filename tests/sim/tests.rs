@@ -392,9 +392,16 @@ fn takeover_with_a_lost_copy_waits_until_it_is_given_up() {
 
 #[test]
 fn forced_removal_starts_no_app_on_old_files() {
-    for (n_hosts, route) in
-        [(3, &[1][..]), (3, &[2]), (3, &[1, 2]), (3, &[1, 0, 2]), (5, &[1, 2, 3, 4])]
-    {
+    let routes: [(usize, &[usize]); 7] = [
+        (3, &[]),
+        (3, &[1]),
+        (3, &[1, 2]),
+        (3, &[1, 0, 2]),
+        (5, &[]),
+        (5, &[1, 0]),
+        (5, &[1, 2, 3, 4]),
+    ];
+    for (n_hosts, route) in routes {
         for seed in 1..=4 {
             data::forced_removal::passes_over_old_files(n_hosts, route, seed);
         }

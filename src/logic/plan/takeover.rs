@@ -13,7 +13,6 @@ use crate::volumes::handover::{
     Handover, complete_copy, handover, has_acted_on, is_deleted_since, is_only_copy_left,
     is_taken_over, may_be_outdated,
 };
-use crate::volumes::may_mount;
 use crate::volumes::missing::{has_given_up, lacks};
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
@@ -21,7 +20,8 @@ use crate::volumes::shares::{fails_over, time_until_fenced};
 use crate::volumes::standby::{
     Group, automatic_successor, awaits_verification, groups, successor, sync,
 };
-use muster_model::{Assignment, HostId, Intent, Liveness, Takeover};
+use crate::volumes::{may_mount, running};
+use muster_model::{Assignment, HostId, Intent, Liveness, SealedRevision, Takeover};
 
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
@@ -184,6 +184,27 @@ impl<'a> Planner<'a> {
             Some(Handover::Done(to)) => Some(to),
             Some(Handover::Pending(_)) => None,
             None => complete_copy(self.view, volume, host),
+        }
+    }
+
+    /// Takes the location of shared data on a removed host from the app that plans its takeover. If that app has not
+    /// caught up, the data stays on the removed host for now: choosing another host here could split it.
+    pub(super) fn follow_leader(&mut self) {
+        let view = self.view;
+        let pins = self.previous.into_iter().flat_map(|plan| &plan.pins);
+        for (volume, _) in pins.filter(|(_, host)| view.state.is_removed(host)) {
+            let group_in = |app: &SealedRevision| {
+                groups(app).into_iter().find(|group| group.volumes.contains_key(volume))
+            };
+            if group_in(self.revision).is_none_or(|own| own.plans_takeover(view)) {
+                continue;
+            }
+            let leads =
+                |app: &&SealedRevision| group_in(app).is_some_and(|it| it.plans_takeover(view));
+            let leader = running(view).filter(|app| app.app != *self.app).find(leads);
+            if let Some(host) = leader.and_then(|app| view.plans.get(&app.app)?.pins.get(volume)) {
+                self.pins.insert(volume.clone(), host.clone());
+            }
         }
     }
 

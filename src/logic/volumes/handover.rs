@@ -30,12 +30,18 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
         return view.hosts.get_key_value(host).map(|(host, _)| Handover::Pending(host));
     }
     let mut found = None;
+    let mut from = host;
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
+        // If the volume got there by a takeover and has moved on, a partial copy belongs to some later move.
+        let has_passed = || {
+            lost_to(view, volume, from).is_some() && recorded_recipient(view, volume, at).is_some()
+        };
+        let is_partial =
+            view.has_volume(at, &incoming(volume)) || records::is_receiving(view, volume, at);
         if !view.hosts.contains_key(at)
-            || view.has_volume(at, &incoming(volume))
-            || records::is_receiving(view, volume, at)
+            || is_partial && !has_passed()
             || awaits_takeover(view, volume, at).is_some()
             || !view.has_volume(at, volume) && is_list_stale(view, at)
         {
@@ -48,7 +54,7 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
         // An old record can lead to a host that has lost the volume in a takeover since.
         let is_later = view.has_volume(at, volume) && !is_superseded(view, volume, at);
         found = is_later.then_some(Handover::Done(at)).or(found);
-        next = recipient(view, volume, at);
+        (from, next) = (at, recipient(view, volume, at));
     }
     // The records form a cycle until the newest record arrives.
     next.map(Handover::Pending).or(found)

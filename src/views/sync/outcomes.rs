@@ -15,7 +15,7 @@ use muster_logic::volumes::standby::sync_gaps::was_stopped;
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, database_name};
 
-const UNSURE: &str = "its log was replayed, but commits no longer waited for it in the end";
+const UNSURE: &str = "its log was replayed, but the last commits may not have waited for it";
 const UNVERIFIED: &str =
     "its whole log was replayed, but the standby was down too and cannot verify its end";
 const NOT_CHECKED: &str = "its log has not been checked yet";

@@ -331,7 +331,7 @@ fn failover_of_a_copy_that_was_behind_says_why() {
     complete(&mut cluster);
     assert_eq!(losses(&cluster, 131).as_deref(), Some(", losing the last 30 s"));
     replay(&mut cluster, 1, None);
-    let unsure = "its log was replayed, but commits no longer waited for it in the end";
+    let unsure = "its log was replayed, but the last commits may not have waited for it";
     assert_eq!(losses(&cluster, 131), may_have_lost(unsure));
     note(&mut cluster, SyncNote::Behind("it is slow".to_owned()));
     assert_eq!(losses(&cluster, 131), may_have_lost("its copy was behind: it is slow"));

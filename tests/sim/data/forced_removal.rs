@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use muster_data_steps::{Host, request};
 use muster_logic::core::Event;
+use muster_model::VolumeSpec;
 
 use super::{Action, BLOG_VOLUME, Hosts, Model, Setup, Shared, VOLUME};
 
@@ -14,6 +16,15 @@ pub(crate) fn passes_over_old_files(n_hosts: usize, route: &[usize], seed: u64) 
     let first = model.owner().expect("the app runs");
     for to in route.iter().map(|offset| (first + offset) % n_hosts) {
         model.take((to, Action::Move(to, true), 10_000)).expect("nothing is in the way");
+    }
+    // A host that has joined again has old volumes, but no record of where their data went.
+    for host in 0..n_hosts {
+        for (app, name) in [("shop", VOLUME), ("blog", BLOG_VOLUME)] {
+            let volume =
+                request(app, "data", VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() });
+            model.world.run_step(host, async |agent| agent.create(&volume).await).unwrap();
+        }
+        model.world.observe(host);
     }
     // Long enough for the host to count as dead, but not for an automatic failover.
     model.take((0, Action::PowerOffOwner, 8_000)).expect("the app runs");

@@ -767,4 +767,27 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (0, DownWithVolumes(Shop), 8_000),
         ],
     ),
+    (
+        "takeover to the target of a failed move",
+        (Hosts::Auto(5), Shared::FolderOfOtherService),
+        9_700_075,
+        &[
+            (2, Interrupt(28, Mishap::BadDisk), 8_000),
+            (2, Move(2, false), 8_000),
+            (0, PowerOffOwner, 20_000),
+            (4, Drain(3), 1_500),
+        ],
+    ),
+    (
+        "return of a failed host while its successor has the rest of a cancelled move",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        9_700_123,
+        &[
+            (2, PowerOffOwner, 1_500),
+            (1, Stop(Shop), 20_000),
+            (1, Move(1, true), 20_000),
+            (1, Move(2, true), 0),
+            (1, Move(1, false), 200),
+        ],
+    ),
 ];

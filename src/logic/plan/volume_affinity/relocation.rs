@@ -6,7 +6,7 @@ use crate::legacy::moves::premature;
 use crate::plan::Planner;
 use crate::plan::gang::gang_of;
 use crate::plan::targets::Target;
-use crate::volumes::handover::{handover, moved_to};
+use crate::volumes::handover::{awaits_takeover, handover, moved_to};
 use muster_model::{Assignment, DataOrigin, HostId, Placement, Replicas};
 
 impl Planner<'_> {
@@ -37,6 +37,7 @@ impl Planner<'_> {
                 }
             }
         }
+        self.follow_leader();
         self.follow_handovers();
         let relocated = self.relocate_memory();
         for (service, target) in self.targets {
@@ -75,7 +76,10 @@ impl Planner<'_> {
     /// that. Following the revision again would send services to empty or old data.
     fn is_stale_location(&self, data: &str, host: &HostId) -> bool {
         self.previous.is_some_and(|plan| plan.revision == *self.revision.id())
-            && self.pins.get(data).is_some_and(|pinned| self.view.has_volume(pinned, data))
+            && self.pins.get(data).is_some_and(|pinned| {
+                self.view.has_volume(pinned, data)
+                    || awaits_takeover(self.view, data, pinned).is_some()
+            })
             && (!self.view.has_volume(host, data) || handover(self.view, data, host).is_some())
     }
 
