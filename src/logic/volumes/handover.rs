@@ -163,7 +163,8 @@ pub fn awaits_takeover<'a>(
     let found = takeovers.find(|(plan, takeover)| {
         takeover.host == *host && !takeover.moved && plan.pins.get(volume) == Some(host)
     });
-    found.map(|(plan, _)| &plan.app)
+    // The record of a removed host is gone, and the plan of an app that is down still names that host.
+    found.filter(|_| !view.state.is_removed(host)).map(|(plan, _)| &plan.app)
 }
 
 /// Returns true if the new host of a volume has carried out a takeover.

@@ -107,7 +107,7 @@ fn prepare(
             let hint = match pinned.is_some_and(|host| !view.state.is_removed(host)) {
                 true => "start it with `muster up -d` or `muster rollback -d`, and then fail over",
                 false => {
-                    "its host was removed, so `muster up` starts empty, and turns the standby copy into \
+                    "its host was removed, so `muster up` starts without its data, and turns the standby copy into \
                      local copies; put those back with `muster volume recover`"
                 }
             };
@@ -267,8 +267,25 @@ pub(crate) fn advice(
             let hint = format!("to fail over to it, run `muster volume failover {name}`");
             all.push(Advice { message, hint: Some(hint) });
         }
+        all.extend(orphaned_copy_advice(view, &group, now));
     }
     all
+}
+
+/// Warns if the last data of a removed host is in a copy that can no longer take over.
+fn orphaned_copy_advice(view: &ClusterView<'_>, group: &Group, now: WallSeconds) -> Option<Advice> {
+    let copies = view.hosts.keys().filter_map(|host| Some((*host, group.copy_on(view, host)?)));
+    let orphaned = copies.filter(|(_, copy)| {
+        view.state.is_removed(&copy.from) && copy.number >= group.last_takeover(view)
+    });
+    let (host, copy) = orphaned.max_by_key(|(_, copy)| copy.at)?;
+    let copy = describe(view, group.name(), host, copy, now);
+    let hint = "it becomes a local copy for 7 days; find it with `muster volume ls`, and put it back with \
+                `muster volume recover`";
+    Some(Advice {
+        message: format!("{copy}, from a removed host; the services start without that data"),
+        hint: Some(hint.to_owned()),
+    })
 }
 
 /// Describes a copy: `` `h2` has a copy of `shop_data` that is 4 min old ``.
