@@ -32,7 +32,7 @@ const ALERT_SECONDS: u64 = 3600;
 /// Seconds after which an incomplete takeover raises an alert, unless its copy is known to be damaged.
 const STALL_THRESHOLD_SECONDS: u64 = 60;
 
-/// Names the host that a takeover has left, in backticks. A removed host no longer has a name.
+/// Returns the quoted name of the source of a takeover, or "a removed host".
 pub fn former_host(view: &ClusterView<'_>, takeover: &Takeover) -> String {
     match view.state.is_removed(&takeover.from) {
         true => "a removed host".to_owned(),

@@ -147,7 +147,7 @@ impl<'p> Progress<'p> {
                 if self.failures.contains(&failure) {
                     continue;
                 }
-                // A start that waits for something is retried too.
+                // Pending replicas also retry, and would repeat their reason.
                 let will_retry =
                     status(replica) == Status::Failed || replica.phase == Some(Phase::Pending);
                 self.failures.extend(will_retry.then_some(failure));

@@ -81,7 +81,7 @@ impl<'a> Planner<'a> {
             let found = match requested {
                 Some(host) => successor(self.view, subject, source, Some(host)),
                 None if self.may_fail_over(&group, &from) => {
-                    // No host verifies its copy for a prediction.
+                    // `whatif` must not wait: hosts only verify their copies after a real failure.
                     automatic_successor(self.view, subject, source).filter(|found| {
                         self.view.outage.is_some()
                             || !awaits_verification(self.view, subject, *found)

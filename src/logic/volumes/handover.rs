@@ -34,7 +34,7 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
-        // If the volume got there by a takeover and has moved on, a partial copy belongs to some later move.
+        // If the volume failed over to this host and has since moved away, a partial copy is from a later move.
         let has_passed = || {
             lost_to(view, volume, from).is_some() && recorded_recipient(view, volume, at).is_some()
         };
@@ -163,7 +163,7 @@ pub fn awaits_takeover<'a>(
     let found = takeovers.find(|(plan, takeover)| {
         takeover.host == *host && !takeover.moved && plan.pins.get(volume) == Some(host)
     });
-    // The record of a removed host is gone, and the plan of an app that is down still names that host.
+    // Removing a host deletes its record of completed takeovers, but stale plans can still refer to the host.
     found.filter(|_| !view.state.is_removed(host)).map(|(plan, _)| &plan.app)
 }
 
@@ -295,7 +295,8 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         })
 }
 
-/// Returns the handovers of this host that still apply. A takeover to this host needs one to label the old files.
+/// Returns the handovers of this host that still apply. Keeps them during a takeover, which uses them to label the
+/// old files.
 pub fn valid(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
     let own = view.state.standbys_of(view.me).map(|report| report.handed_over.clone());
     let mut own = own.unwrap_or_default();

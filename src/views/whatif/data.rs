@@ -53,7 +53,7 @@ fn last_copies(outage: &Outage<'_>) -> impl Iterator<Item = Impact> {
         let (detail, remedy) = match view.state.is_removed(from) {
             true => (
                 "the only standby copy from a host that was removed".to_owned(),
-                "the next `muster up` starts empty, and turns it into local copies; put those back with `muster volume recover`",
+                "the next `muster up` starts without that data, and turns the copy into local copies; put those back with `muster volume recover`",
             ),
             false => (
                 format!("the only standby copy, while `{}` is not responding", view.host_name(from)),

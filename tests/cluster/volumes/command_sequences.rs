@@ -254,7 +254,7 @@ fn forced_removal_takes_both_users_of_a_moved_volume_to_its_copy() {
         blog.run(&format!("volume mv --replace shared {host}")).success();
     }
     apps[1].run("up --no-monitor").success();
-    // So the standby copy goes to h2, and h1 keeps the files from before the move.
+    // Draining h1 forces the standby copy onto h2. h1 keeps its files from before the move.
     blog.run("volume mv --replace shared h3").success();
     blog.run("host drain --detach h1").success();
     blog.append("one");

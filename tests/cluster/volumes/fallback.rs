@@ -60,7 +60,7 @@ fn assert_no_failover_after(command: &str) {
     let cluster = move_without_a_copy();
     let sh = |line: &str| cluster.shell("h1", Path::new("/srv/notes"), line);
     wait_for("old files are deleted", LONG_TIMEOUT, || sh(command).code == 0);
-    // An earlier failover would be accepted, and then wait for the files.
+    // Until the agent notices the deletion, a failover would block instead of being refused.
     wait_for("the old files no longer count", LONG_TIMEOUT, || {
         sh("MUSTER host whatif --json h2").stdout.contains("no usable standby copy")
     });

@@ -187,7 +187,7 @@ fn prepare(
     Ok((promoted, host.clone()))
 }
 
-/// Previews the failover of each set of a failed host that has an intact copy on a host with a working Docker.
+/// Previews the failovers from a failed host. Skips damaged copies, and targets where Docker is down.
 pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Vec<VolumePromoted> {
     let view = &core.view();
     let all = standby_volumes(view).into_iter();
@@ -196,7 +196,7 @@ pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Ve
         let request = PromoteVolume { volume: group.name().to_owned(), host: None, dry_run: true };
         prepare(view, &request, now).ok()
     });
-    // Until this host has reached its Docker, its record is the one from before the agent's start.
+    // This host's own record is stale until the agent has connected to Docker.
     let has_docker = |host: &HostId| {
         view.hosts.get(host).is_some_and(|it| !it.facts.engine_version.is_empty())
             && (host != view.me || core.has_observed())
@@ -267,17 +267,21 @@ pub(crate) fn advice(
             let hint = format!("to fail over to it, run `muster volume failover {name}`");
             all.push(Advice { message, hint: Some(hint) });
         }
-        all.extend(orphaned_copy_advice(view, &group, now));
+        all.extend(orphaned_copy_warning(view, &group, now));
     }
     all
 }
 
-/// Warns if the last data of a removed host is in a copy that can no longer take over.
-fn orphaned_copy_advice(view: &ClusterView<'_>, group: &Group, now: WallSeconds) -> Option<Advice> {
+/// Returns a warning if the services will start without a standby copy whose source was removed.
+fn orphaned_copy_warning(
+    view: &ClusterView<'_>,
+    group: &Group,
+    now: WallSeconds,
+) -> Option<Advice> {
     let copies = view.hosts.keys().filter_map(|host| Some((*host, group.copy_on(view, host)?)));
-    let orphaned = copies.filter(|(_, copy)| {
-        view.state.is_removed(&copy.from) && copy.number >= group.last_takeover(view)
-    });
+    let number = group.last_takeover(view);
+    let orphaned =
+        copies.filter(|(_, copy)| view.state.is_removed(&copy.from) && copy.number >= number);
     let (host, copy) = orphaned.max_by_key(|(_, copy)| copy.at)?;
     let copy = describe(view, group.name(), host, copy, now);
     let hint = "it becomes a local copy for 7 days; find it with `muster volume ls`, and put it back with \
