@@ -224,7 +224,7 @@ impl Fence {
         self.former.retain(|(until, former)| {
             let others = former.intersection(members).count() > 1;
             let is_known =
-                now.since(*until) >= FORMER_MEMBER_TTL && has_contact(now, membership, former);
+                now.since(*until) >= FORMER_MEMBER_TTL && has_informed(now, membership, former);
             former.len() >= MEMBERS_MIN && others && !is_known
         });
     }
@@ -324,8 +324,12 @@ impl Fence {
     }
 }
 
-fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>) -> bool {
-    membership.last_majority(members).is_some_and(|last| now.since(last) < SLOW.contact)
+/// Returns true if too few hosts can still rely on a former set of members: this host reaches most of the set, or all of
+/// it that has not been removed.
+fn has_informed(now: Moment, membership: &Membership, former: &BTreeSet<HostId>) -> bool {
+    let is_recent = |last: Option<Moment>| last.is_some_and(|it| now.since(it) < SLOW.contact);
+    let mut remaining = former.iter().filter_map(|host| membership.members().get(host));
+    is_recent(membership.last_majority(former)) || remaining.all(|one| is_recent(one.answered))
 }
 
 /// Returns the groups with automatic failover that are moving to this host. Other hosts have to know that it fences them
