@@ -11,9 +11,11 @@ use super::units::{self, Kind, Transfers, Unit, overlap};
 use crate::view::ClusterView;
 use crate::volumes::copyable::skip_reason;
 use crate::volumes::handover::{has_or_awaits, moved_to};
+use crate::volumes::standby::{Group, groups};
 use muster_model::{DataChoice, HostId, Protection, SealedRevision};
 
-/// Adds the units of these revisions that share data with classified units, directly or through each other.
+/// Adds the units of these revisions that share data with classified units, directly or through each other, and the
+/// units that were copied together with those.
 pub(super) fn join<'a>(
     view: &ClusterView<'_>,
     (settings, transfers): (&Protection, &Transfers),
@@ -43,7 +45,7 @@ pub(super) fn join<'a>(
     }
 }
 
-/// Returns a classified copy of a unit, if it shares data with `partner` and all of its data can follow.
+/// Returns a classified copy of a unit, if it belongs with `partner` and all of its data can follow.
 fn classify_with<'a>(
     view: &ClusterView<'_>,
     (settings, transfers): (&Protection, &Transfers),
@@ -65,6 +67,9 @@ fn classify_with<'a>(
             data.insert(unit.revision.data.folder_of(name)?.clone(), Kind::Folder);
         }
     }
+    if was_merged(unit, partner) {
+        data.extend(partner.data.clone());
+    }
     let is_shared = |name: &String, kind: &Kind| partner.data.get(name) == Some(kind);
     data.iter().find(|(name, kind)| is_shared(name, kind))?;
     let mut hosts = transfers.peers(host);
@@ -72,6 +77,13 @@ fn classify_with<'a>(
     data.retain(|name, kind| is_shared(name, kind) || is_on(view, name, &hosts));
     let (services, host) = (unit.services.clone(), Some(host.clone()));
     Some(Unit { services, host, data, places: unit.places.clone(), is_down: true, ..*unit })
+}
+
+/// Returns true if two units of an app were copied together when it last ran.
+fn was_merged(unit: &Unit<'_>, partner: &Unit<'_>) -> bool {
+    let has_both =
+        |group: &Group| [unit, partner].iter().all(|one| group.services.contains(one.name));
+    unit.revision.app == partner.revision.app && groups(unit.revision).iter().any(has_both)
 }
 
 fn is_copyable(settings: &Protection, revision: &SealedRevision, volume: &str) -> bool {
