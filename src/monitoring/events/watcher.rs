@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use self::backups::backup_events;
 use self::replicas::status_events;
 use self::services::{resize_event, rollout_event, scale_event};
-use self::takeovers::takeover_event;
+use self::takeovers::takeover_events;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_logic::core::Core;
 use muster_model::{
@@ -216,10 +216,10 @@ impl Watcher {
             for (volume, takeover) in &plan.takeovers {
                 let key = (plan.app.clone(), volume.clone());
                 if self.takeovers.get(&key) != Some(&takeover.number)
-                    && let Some(event) = takeover_event(&core.view(), &plan.app, (volume, takeover))
+                    && let Some(all) = takeover_events(&core.view(), &plan.app, (volume, takeover))
                 {
                     self.takeovers.insert(key, takeover.number);
-                    events.extend((plan.coordinator == *core.me()).then_some(event));
+                    events.extend(all.into_iter().filter(|_| plan.coordinator == *core.me()));
                 }
             }
         }

@@ -153,7 +153,7 @@ impl Sources {
 }
 
 /// Returns true if the services of a revision mount a volume, or anything in a folder.
-pub(crate) fn mounts(revision: &SealedRevision, name: &str) -> bool {
+pub fn mounts(revision: &SealedRevision, name: &str) -> bool {
     let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
     let mut paths = mounts.filter_map(|mount| {
         let path = revision.mounted_path(&mount.source)?;

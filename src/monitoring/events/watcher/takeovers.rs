@@ -3,13 +3,26 @@
 use super::EventDraft;
 use muster_api::ClusterEventKind;
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::running;
+use muster_logic::volumes::snapshots::sources::mounts;
 use muster_model::{AppName, Liveness, Takeover};
 use muster_views::format_age;
 use muster_views::standbys::former_host;
 use muster_views::sync::outcomes::Outcomes;
 
-/// Returns `None` until the new host has completed the takeover.
-pub(super) fn takeover_event(
+/// Returns an event for the app that has planned a takeover, and one for each other app that mounts the volume. Returns
+/// `None` until the new host has completed the takeover.
+pub(super) fn takeover_events(
+    view: &ClusterView<'_>,
+    planner: &AppName,
+    taken_over @ (volume, _): (&String, &Takeover),
+) -> Option<Vec<EventDraft>> {
+    let others = running(view).filter(|other| other.app != *planner && mounts(other, volume));
+    let apps = [planner].into_iter().chain(others.map(|other| &other.app));
+    apps.map(|app| event(view, app, taken_over)).collect()
+}
+
+fn event(
     view: &ClusterView<'_>,
     app: &AppName,
     (volume, takeover): (&String, &Takeover),
