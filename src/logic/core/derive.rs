@@ -271,7 +271,7 @@ impl Core {
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
         // Comes after `fenced` is set, because these holds also apply to replicas that are not fenced.
-        let given_up = self.missing.apply(now.moment, &view, machine.seen(), &mut desired);
+        let given_up = self.missing.apply(now.moment, &view, machine, &mut desired);
         hold_for_snapshots(&mut desired, &view);
         let snapshots = reports(&view, machine);
         self.late_removals.update(&view, &machine.seen().volumes, settled);

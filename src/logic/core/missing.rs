@@ -7,13 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::host::Desired;
-use crate::host::operation::Observation;
+use crate::host::{Desired, HostMachine};
 use crate::view::ClusterView;
 use crate::volumes::missing::{blocker, lacks, local_needs, needs};
 use crate::volumes::standby::{Group, automatic_successor, local_groups};
 use crate::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster_model::{ContainerState, Moment, is_within};
+use muster_model::{ContainerState, Moment, ReplicaId, is_within};
 
 /// Time in which a plan with a takeover would arrive after a report was withdrawn.
 const WITHDRAWAL_DELAY: Duration = Duration::from_secs(10);
@@ -33,26 +32,29 @@ impl MissingData {
         &mut self,
         now: Moment,
         view: &ClusterView<'_>,
-        seen: &Observation,
+        machine: &HostMachine,
         desired: &mut [Desired<'_>],
     ) -> BTreeSet<String> {
         let due = self.due_groups(now, view);
-        let runs = |item: &Desired<'_>| {
-            let mut all = seen.containers.iter().chain(&seen.steps);
-            all.any(|container| {
-                container.replica == item.assignment.replica
-                    && !matches!(
-                        container.state,
-                        ContainerState::Created | ContainerState::Exited { .. }
-                    )
-            })
-        };
+        let seen = machine.seen();
+        let running = seen.containers.iter().chain(&seen.steps).filter(|container| {
+            !matches!(container.state, ContainerState::Created | ContainerState::Exited { .. })
+        });
+        let running = running.map(|container| &container.replica);
+        let active = running.chain(machine.all_starting().map(|(replica, _)| replica));
+        let active = Vec::from_iter(active.take_while(|_| !due.is_empty()));
         let uses = |item: &Desired<'_>, volume: &String| {
             needs(view, item.assignment).keys().any(|name| is_within(name, volume))
         };
+        let may_write = |replica: &ReplicaId, volume: &String| {
+            match desired.iter().find(|item| item.assignment.replica == *replica) {
+                Some(item) => uses(item, volume),
+                // The replica is being removed.
+                None => view.plans.get(&replica.app).is_none_or(|it| it.pins.contains_key(volume)),
+            }
+        };
         let is_idle = |group: &&Group| {
-            let mut running = desired.iter().filter(|item| runs(item));
-            !running.any(|item| group.volumes.keys().any(|volume| uses(item, volume)))
+            !group.volumes.keys().any(|volume| active.iter().any(|one| may_write(one, volume)))
         };
         let given_up = due.iter().filter(is_idle).flat_map(|group| group.volumes.keys());
         let given_up: BTreeSet<String> = given_up.cloned().collect();
