@@ -226,6 +226,7 @@ impl Core {
         let floating = own_facts.map(|facts| facts.floating.clone()).unwrap_or_default();
         let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
         let has_run = own_facts.is_some();
+        let late_removals = LateRemovals::new(&state);
         let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE_TIMEOUT };
         Self {
             state,
@@ -278,7 +279,7 @@ impl Core {
             promoted: BTreeMap::new(),
             missing: MissingData::default(),
             moves: Moves::default(),
-            late_removals: LateRemovals::default(),
+            late_removals,
             names: None,
             refused: BTreeSet::new(),
             members: BTreeSet::new(),

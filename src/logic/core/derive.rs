@@ -278,8 +278,9 @@ impl Core {
         let mut spared = None;
         if settled {
             let mut known = known_apps(&view, machine.seen());
-            let failed = machine.take_failed_removals();
-            let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &failed));
+            let mut kept = machine.take_failed_removals();
+            kept.extend(self.late_removals.contested(&machine.seen().volumes));
+            let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &kept));
             let owners: BTreeSet<_> = machine.seen().volumes.iter().map(|(_, app)| app).collect();
             for (app, known) in known.iter_mut().filter(|(app, _)| owners.contains(app)) {
                 known.removal = removal::order(&view, app, spared, now.wall);

@@ -132,8 +132,15 @@ pub fn next_revision(
     check_hold_support(state, winner, &requested)?;
     let conflicts = state.conflicts(&requested.app);
     requested.sequence = winner.sequence.saturating_add(1);
-    requested.parents =
-        std::iter::once(winner.id().clone()).chain(conflicts.iter().cloned()).collect();
+    requested.parents = vec![winner.id().clone()];
+    match requested.intent {
+        Intent::Run | Intent::Remove => requested.parents.extend(conflicts.iter().cloned()),
+        // The history is deleted with the volumes, so `is_concurrent` cannot follow a chain of parents.
+        Intent::RemoveWithVolumes => {
+            let all = state.revisions(&requested.app).map(|(id, _)| id);
+            requested.parents.extend(all.filter(|id| *id != winner.id()).cloned());
+        }
+    }
     let same = Revision {
         sequence: winner.sequence,
         parents: winner.parents.clone(),
@@ -158,6 +165,13 @@ pub fn next_revision(
         return Ok(None);
     }
     Ok(Some(requested))
+}
+
+/// Returns true if the author of `down -v` did not know a revision. Returns false if the revision is older than all that
+/// the removal lists.
+pub(crate) fn is_concurrent(removal: &Revision, sequence: u64, id: &RevisionId) -> bool {
+    let distance = removal.sequence.saturating_sub(sequence);
+    distance <= removal.parents.len() as u64 && !removal.parents.contains(id)
 }
 
 /// Returns true if agents have only applied `volume protect` since `expected`. Agents apply it to each submit anyway.

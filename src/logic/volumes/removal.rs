@@ -119,11 +119,12 @@ fn shared_copies(view: &ClusterView<'_>, app: &AppName) -> BTreeSet<String> {
 }
 
 /// Returns the volumes of this host that `down -v` has spared, each with the sequence of that removal. `volumes` are
-/// those in the engine with their apps, and `failed` those that the engine has just refused to remove.
+/// those in the engine with their apps, and `kept` those that the engine has just refused to remove, or that are in use
+/// on this side of a partition.
 pub fn spared(
     view: &ClusterView<'_>,
     volumes: &[(String, AppName)],
-    failed: &BTreeSet<String>,
+    kept: &BTreeSet<String>,
 ) -> BTreeMap<String, u64> {
     let before = view.state.standbys_of(view.me).map(|report| &report.spared);
     let mut spared = BTreeMap::new();
@@ -133,7 +134,7 @@ pub fn spared(
             view.state.winner(app).filter(|revision| revision.intent == Intent::RemoveWithVolumes);
         let removal = removal.filter(|removal| {
             before == Some(removal.sequence)
-                || failed.contains(name)
+                || kept.contains(name)
                 || removal.volumes.contains_key(name)
                 || is_last_copy(view, name, removal)
                 || used_by_other_apps(view, app).iter().any(|(_, theirs)| theirs.contains(name))
