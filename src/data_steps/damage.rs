@@ -10,6 +10,7 @@ use muster_logic::core::{Core, StandbyEvent};
 use muster_logic::host::operation::StandbyPromotion;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::standby::damage::{self, Damage, is_waived};
+use muster_logic::volumes::standby::is_chosen;
 use muster_logic::volumes::standby::work::{incoming_takeover, work};
 use muster_model::{AppName, Failure, HostStandbys, Integrity, Takeover};
 
@@ -151,8 +152,7 @@ pub async fn blocked(host: &impl Host) -> Result<BTreeMap<String, Blocked>, Fail
     let mut found = missing(pending.takeovers.keys());
     for (name, copy) in pending.report.copies_and_fallbacks() {
         let parts = Vec::from_iter(pending.takeovers.iter().filter(|(volume, takeover)| {
-            copy.volumes.contains(*volume)
-                && (&copy.from, copy.number + 1) == (&takeover.from, takeover.number)
+            copy.volumes.contains(*volume) && is_chosen(copy, takeover)
         }));
         let is_fallback = pending.report.fallbacks.contains_key(name);
         let is_read = !is_fallback && !parts.is_empty();

@@ -132,6 +132,7 @@ pub fn decide(
             planner.rebalance();
         }
         Intent::Remove => {
+            planner.take_over_while_down();
             planner.advance_snapshot();
             planner.wind_down();
             planner.clear_runs();

@@ -4,7 +4,7 @@ use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
-use muster_logic::volumes::standby::{automatic_successor, groups, successor};
+use muster_logic::volumes::standby::{automatic_successor, groups, manual_successor};
 use muster_model::{Assignment, Liveness, SealedRevision, is_within};
 
 /// Returns what the live hosts are missing.
@@ -41,7 +41,7 @@ pub(super) fn annotate(
     let group = groups(revision).into_iter().find(|group| group.contains(name));
     let failover = group.and_then(|group| {
         let (subject, source) = ((&**revision, &group), (from, group.last_takeover(view)));
-        let (host, copy) = successor(view, subject, source, None)?;
+        let (host, copy) = manual_successor(view, subject, source, None)?;
         let volume = group.volumes.keys().find(|volume| is_within(name, volume))?;
         let host = view.host_name(host);
         let promote =

@@ -5,22 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::format_age;
 use crate::sync::outcomes::Outcomes;
-use muster_api::ReplicaView;
+use muster_api::{ReplicaView, StrandedSet};
 use muster_logic::alerts::failover_subject;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::aside::{Reason, SetAsideVolume};
-use muster_logic::volumes::handover::awaits_takeover;
+use muster_logic::volumes::handover::{awaits_takeover, pending_takeovers};
+use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::{
     fails_over, is_only_agent_down, is_only_cut_off, time_until_fenced,
 };
+use muster_logic::volumes::snapshots::sources::mounts;
 use muster_logic::volumes::standby::damage::PendingSet;
+use muster_logic::volumes::standby::leaders::{self, LedGroup};
 use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
-use muster_logic::volumes::standby::{Group, automatic_successor, groups, successor};
+use muster_logic::volumes::standby::{Group, automatic_successor, groups, manual_successor};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
-    Liveness, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds, database_name,
-    is_within,
+    AppName, Liveness, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds,
+    database_name, is_within,
 };
 
 /// Seconds for which a takeover is mentioned.
@@ -38,6 +41,26 @@ pub fn former_host(view: &ClusterView<'_>, takeover: &Takeover) -> String {
         true => "a removed host".to_owned(),
         false => format!("`{}`", view.host_name(&takeover.from)),
     }
+}
+
+/// Returns the data of apps that are down whose host or disk has failed.
+pub fn stranded(view: &ClusterView<'_>) -> Vec<StrandedSet> {
+    let describe = |one: LedGroup<'_>| {
+        let from = one.source(view).filter(|from| one.group.has_failed_on(view, from))?;
+        let volumes = Vec::from_iter(one.group.volumes.into_keys());
+        let uses_it = |app: &&AppName| {
+            last_run(view, app).is_some_and(|last| volumes.iter().any(|name| mounts(last, name)))
+        };
+        let apps = view.state.apps().filter(uses_it).cloned().collect();
+        Some(StrandedSet { apps, volumes, host: view.host_name(&from) })
+    };
+    leaders::of_down_apps(view).into_iter().filter_map(describe).collect()
+}
+
+/// Returns the data whose takeover is planned, but not complete.
+pub fn failing_over(view: &ClusterView<'_>) -> BTreeSet<String> {
+    let pending = pending_takeovers(view).filter(|(_, it)| !view.state.is_removed(&it.host));
+    pending.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the subject and message of an alert for each app whose takeover does not complete.
@@ -134,7 +157,8 @@ pub(super) fn annotate_standbys(
         let number = group.last_takeover(view);
         let source = group.source(view, &plan.pins);
         let (is_interrupted, from) = (source.as_ref() != from, source.as_ref());
-        let copy = from.and_then(|from| successor(view, (revision, &group), (from, number), None));
+        let copy =
+            from.and_then(|from| manual_successor(view, (revision, &group), (from, number), None));
         let matching =
             replicas.iter_mut().filter(|replica| group.services.contains(&replica.replica.service));
         for replica in matching {
@@ -152,7 +176,9 @@ pub(super) fn annotate_standbys(
                     })
                     .and_then(|from| time_until_fenced(view, from));
                 // Only an automatic failover is sure to keep every commit.
-                let state = match in_sync(view, host, copy).contains(&database) {
+                let has_log =
+                    copy.number == number && in_sync(view, host, copy).contains(&database);
+                let state = match has_log {
                     _ if copy.is_damaged() => format!("{age} old and damaged"),
                     true if countdown.is_some() => "in sync".to_owned(),
                     true => format!("{age} old and has a log of later commits"),

@@ -32,7 +32,9 @@ use std::time::Duration;
 
 use muster_logic::Rng;
 use muster_logic::core::Core;
-use muster_model::{Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX, StandbyRules};
+use muster_model::{
+    Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX, RevisionId, StandbyRules,
+};
 
 use self::agent::Mishap;
 use self::backups::Backups;
@@ -126,7 +128,7 @@ impl Setup {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum App {
+pub(crate) enum App {
     Shop,
     Blog,
 }
@@ -185,10 +187,13 @@ type Step = (usize, Action, u64);
 struct Ledger {
     /// Writes that must not be lost.
     confirmed: Writes,
-    /// The last write in a standby copy whose source was removed. It must stay on some disk.
+    /// The last write in a standby copy whose source was removed, or on a host that has missed `down -v`. It must stay
+    /// on some disk.
     rescued: Option<u32>,
     /// Whether a command is deleting the data.
     is_deleting: bool,
+    /// The hosts that `down -v` could not reach, with the revisions that its user knew of and has discarded.
+    discarded: BTreeMap<usize, Vec<RevisionId>>,
     /// The number of the last takeover.
     n_takeovers: u64,
 }
@@ -439,15 +444,25 @@ impl Model {
             !["db", "uploads"].contains(&writer.replica.service.as_str())
                 || writer.spec.image != BROKEN_IMAGE && !is_blocked
         });
+        let winner = state.and_then(|state| state.winner(&writers[0].replica.app));
+        let winner = winner.map(|winner| winner.id().clone());
         let writes = self.world.contents.volumes.entry((host, name.to_owned())).or_default();
-        let Ledger { confirmed, is_deleting, .. } =
+        let Ledger { confirmed, rescued, is_deleting, discarded, .. } =
             self.ledgers.get_mut(name).expect("it is part of the setup");
+        let is_discarded =
+            discarded.get(&host).is_some_and(|known| winner.is_none_or(|id| known.contains(&id)));
+        if !is_discarded {
+            discarded.remove(&host);
+        }
         // A copy with the last write has all earlier ones, since this check precedes each write.
         let lost = confirmed.last().filter(|last| !*is_deleting && !writes.contains(last));
         assert_eq!(lost, None, "a container on host {host} lacks a confirmed write to `{name}`");
         self.n_writes += 1;
         writes.insert(self.n_writes);
-        confirmed.extend(is_confirmed.then_some(self.n_writes));
+        match is_discarded {
+            true => *rescued = Some(self.n_writes),
+            false => confirmed.extend(is_confirmed.then_some(self.n_writes)),
+        }
     }
 
     fn set_disk_full(&mut self, host: usize, is_full: bool) {

@@ -409,6 +409,32 @@ fn forced_removal_starts_no_app_on_old_files() {
 }
 
 #[test]
+fn forced_removal_fails_over_apps_that_are_down() {
+    use data::{App, Shared};
+    let cases: [(Shared, &[App]); 4] = [
+        (Shared::Volume, &[App::Shop]),
+        (Shared::Folder, &[App::Shop, App::Blog]),
+        (Shared::Folder, &[App::Blog, App::Shop]),
+        (Shared::FolderOfOtherService, &[App::Shop, App::Blog]),
+    ];
+    for (shared, down) in cases {
+        for seed in 1..=4 {
+            data::forced_removal::fails_over_apps_that_are_down(shared, down, seed);
+        }
+    }
+}
+
+#[test]
+fn second_copy_takes_over_on_request_if_the_first_one_fails() {
+    data::lost_copy::other_copy_takes_over_on_request();
+}
+
+#[test]
+fn second_copy_is_kept_if_the_host_of_the_first_one_is_removed() {
+    data::lost_copy::other_copy_outlives_the_removal_of_both_hosts();
+}
+
+#[test]
 fn takeover_prefers_an_intact_copy() {
     data::lost_copy::intact_copy_takes_over();
 }
@@ -433,6 +459,11 @@ fn recovery_of_a_blocked_takeover_survives_crashes() {
 #[test]
 fn late_removal_deletes_nothing_on_a_host_whose_clock_is_behind() {
     data::late_removal::keeps_the_volume_as_a_local_copy();
+}
+
+#[test]
+fn late_removal_spares_data_that_a_concurrent_command_uses() {
+    data::late_removal::leaves_the_volume_of_a_concurrent_command();
 }
 
 #[test]

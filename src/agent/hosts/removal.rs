@@ -5,10 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::cluster::Cluster;
 use crate::errors::not_found;
 use crate::rpc::calls;
-use crate::rpc::client::live_members;
+use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use crate::rpc::peer_call::PeerCall;
 use crate::volumes::shares;
 use crate::volumes::standby::failovers_from;
@@ -26,12 +28,19 @@ use muster_views::{format_age, preview};
 
 /// Interval between attempts to notify removed hosts.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
+/// Maximum wait until a host that does not respond counts as dead.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Polling interval during that wait.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Cluster {
     /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
     /// of data. With `force`, a failed host's data first fails over wherever it can.
     pub(crate) async fn remove_from(&self, request: RemoveRequest) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
+        if force {
+            self.await_liveness(&host).await?;
+        }
         let now = self.core.now().wall;
         let planned = self.core.on_snapshot(move |core| plan_removal(core, &host, now)).await?;
         let RemovalPlan { mut removal, volumes, failovers } = planned?;
@@ -53,6 +62,33 @@ impl Cluster {
         removal.removed = true;
         tracing::warn!(host = %id, name = removal.name, "removed a host from the cluster");
         Ok(removal)
+    }
+
+    /// Waits until a host with standby copies either answers or counts as dead. Nothing fails over from a host that has
+    /// only just failed.
+    async fn await_liveness(&self, wanted: &str) -> Result<(), ApiError> {
+        let deadline = Instant::now() + LIVENESS_TIMEOUT;
+        loop {
+            let wanted = wanted.to_owned();
+            let undecided = self.core.query(move |core| {
+                let (id, name) = find(core, &wanted)?;
+                let mut copies =
+                    core.state().standbys().flat_map(|(_, it)| it.copies_and_fallbacks());
+                let is_undecided = core.membership().liveness(&id) != Liveness::Dead
+                    && copies.any(|(_, copy)| copy.from == id);
+                Ok::<_, ApiError>(is_undecided.then_some((id, name)))
+            });
+            let Some((id, name)) = undecided.await?? else { return Ok(()) };
+            if self.call(&id, &calls::Clock, RPC_TIMEOUT).await.is_ok() {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                let message = format!("host `{name}` does not respond, but is not dead yet");
+                return Err(ApiError::cluster(message)
+                    .hint("switch it off and try again, so that its data can fail over"));
+            }
+            tokio::time::sleep(LIVENESS_INTERVAL).await;
+        }
     }
 
     /// Permanently rejects the key of a host or operator on all hosts. Returns the number of hosts that have stored

@@ -39,13 +39,18 @@ impl Volumes for Agent {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
         // Read moves before volumes, so that any move missing from the list is already reflected in the volumes.
-        let moves = cluster.core.query(|core| arrivals::statuses(&core.view())).await?;
+        let read = |core: &Core| {
+            let view = core.view();
+            (arrivals::statuses(&view), standbys::stranded(&view), standbys::failing_over(&view))
+        };
+        let (moves, stranded, failing_over) = cluster.core.query(read).await?;
         let local = self.local_volumes(&cluster);
         let (all, silent) = cluster.call_all(local, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
         // Queried last, because a host may have failed while other hosts were measuring.
         let databases = cluster.core.query(|core| sync::databases(&core.view())).await?;
-        Ok(ClusterVolumes { hosts: hosts.collect(), silent, moves: Some(moves), databases })
+        let (hosts, moves) = (hosts.collect(), Some(moves));
+        Ok(ClusterVolumes { hosts, silent, moves, databases, stranded, failing_over })
     }
 
     async fn remove_volumes(

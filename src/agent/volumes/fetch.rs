@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use muster_sync::{Pass, Progress};
+use tokio::time::Instant;
 
 use super::LOCK_TIMEOUT;
 use super::local_host::LocalHost;
@@ -19,7 +21,7 @@ use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::conflicts::Conflict;
-use muster_logic::volumes::handover::is_half_installed;
+use muster_logic::volumes::handover::has_unfinished_move;
 use muster_logic::volumes::moves::outdated_host;
 use muster_logic::volumes::protection::{Proposal, Survey};
 use muster_logic::volumes::uses::is_current_here;
@@ -31,6 +33,11 @@ use muster_storage::aside::{Reason, set_aside};
 use muster_storage::folders::{ALREADY_EXISTS, Folders};
 use muster_storage::size::disk_usage;
 use muster_storage::{blocking, find, space_of, write_failure};
+
+/// Maximum wait for the end of an earlier move of the same volume.
+const EARLIER_MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Polling interval during that wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Agent {
     /// Copies a volume to this host.
@@ -99,11 +106,7 @@ impl Agent {
                 ApiError::cluster(failure.reason)
                     .hint("try again later; `muster doctor` lists unfinished moves")
             })?;
-        let name = volume.spec.name.clone();
-        if cluster.core.query(move |core| is_half_installed(&core.view(), &name)).await? {
-            let message = format!("an earlier move of `{}` is not over yet", volume.spec.name);
-            return Err(ApiError::user(message).hint("try again in a moment"));
-        }
+        await_earlier_move(cluster, &volume.spec.name).await?;
         if self.has_current_copy(cluster, &volume.spec.name, &from.0).await? {
             return Ok(VolumeCopied { size: 0, sent: 0 });
         }
@@ -152,6 +155,22 @@ impl Agent {
             .hint("run `muster volume ls` to see where it is"));
         }
         Ok(is_current)
+    }
+}
+
+/// Waits briefly for an earlier move of a volume to end. The news of its end may be on its way.
+async fn await_earlier_move(cluster: &Cluster, volume: &str) -> Result<(), ApiError> {
+    let deadline = Instant::now() + EARLIER_MOVE_TIMEOUT;
+    loop {
+        let name = volume.to_owned();
+        if !cluster.core.query(move |core| has_unfinished_move(&core.view(), &name)).await? {
+            return Ok(());
+        }
+        if Instant::now() > deadline {
+            let message = format!("an earlier move of `{volume}` is not over yet");
+            return Err(ApiError::user(message).hint("try again in a moment"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

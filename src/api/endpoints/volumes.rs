@@ -111,6 +111,23 @@ pub struct ClusterVolumes {
     /// The PostgreSQL services whose data has `sync`. Members get the services of their projects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub databases: Vec<DatabaseSync>,
+    /// Data with standby copies that only apps that are down use, and whose host or disk has failed. Omitted for members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stranded: Vec<StrandedSet>,
+    /// The volumes and folders whose failover is planned, but not complete. Omitted for members.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failing_over: BTreeSet<String>,
+}
+
+/// Volumes and folders that can only fail over on request, because their apps are down.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StrandedSet {
+    /// The apps that use the data.
+    pub apps: BTreeSet<AppName>,
+    /// Docker names and paths.
+    pub volumes: Vec<String>,
+    /// Name of the host that has the originals.
+    pub host: String,
 }
 
 /// The move of a volume or folder.
@@ -310,7 +327,9 @@ async fn volumes(cx: RequestContext) -> Response {
             host.volumes.retain_mut(|view| narrow(view, &cx.permissions));
         }
         // Only operators move data, and the reason for a failure can name containers of other projects.
-        all.moves.take_if(|_| cx.permissions.is_member());
+        if cx.permissions.is_member() {
+            (all.moves, all.stranded, all.failing_over) = Default::default();
+        }
         all.databases.retain(|database| cx.permissions.sees(&database.app));
         all
     }))

@@ -8,10 +8,12 @@ use super::failure_logs;
 use super::failures::{failure_of, status_hint};
 use super::follow::{POLL_INTERVAL, Until, follow_current, timeout_error};
 use crate::errors::{CliError, if_found};
+use crate::ui::show;
 use crate::{Context, args};
-use muster_api::{AppDetail, ReplicaView};
+use muster_api::{AppDetail, ClusterVolumes, ReplicaView, VolumePromoted};
 use muster_logic::placement::locate::own_data_of;
 use muster_model::{AppName, Intent, Phase, SealedRevision, ServiceName, is_of_any_host};
+use muster_volume_tasks::Api;
 
 /// Options of commands that replace the data of services.
 #[derive(Debug, clap::Args)]
@@ -85,6 +87,31 @@ impl WaitArgs {
             }
         }
         Ok(())
+    }
+
+    /// Waits, unless detached, until the standby copies have become the data. Apps that are down or stopped have no
+    /// replica that would show it.
+    ///
+    /// # Errors
+    ///
+    /// If the timeout expires.
+    pub(crate) async fn until_failed_over(
+        &self,
+        failovers: &[VolumePromoted],
+        context: &Context,
+    ) -> Result<(), CliError> {
+        if self.detach {
+            return Ok(());
+        }
+        let pending = |all: &ClusterVolumes| {
+            failovers.iter().find(|one| one.volumes.iter().any(|it| all.failing_over.contains(it)))
+        };
+        let (client, deadline) = (context.client(), Instant::now() + self.timeout);
+        let all = Api::Client(&client).poll_volumes(deadline, |all| pending(all).is_none()).await?;
+        let Some(VolumePromoted { app, volume, host, .. }) = pending(&all) else { return Ok(()) };
+        let limit = show::elapsed(self.timeout);
+        Err(CliError::cluster(format!("`{volume}` has not failed over to `{host}` after {limit}"))
+            .hint(format!("once the app is up, `muster ps -p {app}` says why")))
     }
 
     /// Names the app whose progress is printed next, since it is not the one on the command line.

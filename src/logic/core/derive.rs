@@ -146,7 +146,7 @@ impl Core {
             }
             let Some(revision) = self.state.winner(&app).cloned() else { continue };
             // Skip removed apps early, as there may be hundreds of them.
-            if self.state.is_over(&app) {
+            if self.state.is_over(&app) && !self.has_failover_request(&app) {
                 self.expire_history(now, &app, out);
                 continue;
             }

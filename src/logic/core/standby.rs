@@ -206,6 +206,12 @@ impl Core {
         self.promoted.insert(volume, request);
     }
 
+    /// Returns true if a user has asked for a failover of some data of an app.
+    pub(super) fn has_failover_request(&self, app: &AppName) -> bool {
+        let plan = self.state.plan(app).filter(|plan| !plan.closed);
+        plan.is_some_and(|plan| self.promoted.keys().any(|name| plan.pins.contains_key(name)))
+    }
+
     /// Drops expired requests, and keeps testing the kernels of hosts whose volumes or single writers another
     /// host may take over.
     pub(super) fn watch_standbys(&mut self, now: Moment) {

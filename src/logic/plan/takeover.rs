@@ -5,7 +5,7 @@
 //! Of two plans that were made during a partition, the one with the last takeover of a volume knows where the volume
 //! is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use super::targets::Target;
@@ -13,22 +13,23 @@ use crate::volumes::handover::{
     Handover, complete_copy, handover, has_acted_on, is_deleted_since, is_only_copy_left,
     is_taken_over, may_be_outdated,
 };
-use crate::volumes::missing::{has_given_up, lacks};
+use crate::volumes::missing::has_given_up;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
+use crate::volumes::standby::leaders::{self, LedGroup};
 use crate::volumes::standby::{
-    Group, automatic_successor, awaits_verification, groups, successor, sync,
+    Group, automatic_successor, awaits_verification, groups, manual_successor, sync,
 };
 use crate::volumes::{may_mount, running};
-use muster_model::{Assignment, HostId, Intent, Liveness, SealedRevision, Takeover};
+use muster_model::{Assignment, HostId, Intent, Liveness, Revision, SealedRevision, Takeover};
 
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
     pub(super) fn load_takeovers(&mut self) {
         let plans = self.previous.into_iter().chain(self.concurrent_plans.iter().copied());
         for (plan, (volume, takeover)) in
-            plans.flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
+            plans.clone().flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
         {
             let order = |one: &Takeover| (one.number, one.host.clone());
             let known = self.takeovers.get(volume);
@@ -44,6 +45,15 @@ impl<'a> Planner<'a> {
             }
         }
         for (volume, takeover) in &mut self.takeovers {
+            // Users may have failed over on both sides of a partition.
+            for rival in plans.clone().filter_map(|plan| plan.takeovers.get(volume)) {
+                let has_files =
+                    rival.number == takeover.number || self.view.has_volume(&rival.host, volume);
+                let is_decided = takeover.moved || rival.moved || takeover.supersedes(&rival.host);
+                if rival.host != takeover.host && has_files && !is_decided {
+                    takeover.earlier.insert(rival.host.clone());
+                }
+            }
             // Another app has deleted its volume, so a later one of that name can be anywhere.
             takeover.moved |= self.revision.intent == Intent::Run
                 && self.revision.data_spec(volume).is_none()
@@ -56,9 +66,8 @@ impl<'a> Planner<'a> {
         for group in groups(self.revision) {
             let Some(from) = group.source(self.view, &self.pins) else { continue };
             // A prediction has no handovers to follow, so the app that is planned first decides.
-            let follows = !group.plans_takeover(self.view) && self.view.outage.is_none();
-            let is_dead = self.view.liveness(&from) == Liveness::Dead;
-            if follows || !is_dead && !lacks(self.view, &from, &group) {
+            let follows = || self.view.outage.is_none() && !group.plans_takeover(self.view);
+            if !group.has_failed_on(self.view, &from) || follows() {
                 continue;
             }
             let mut known =
@@ -72,42 +81,65 @@ impl<'a> Planner<'a> {
                 self.fail_over(&group, takeover);
                 continue;
             }
-            let requested = group.volumes.keys().find_map(|volume| {
-                let request = self.view.promoted?.get(volume)?;
-                (last_takeover(self.view, volume) <= request.last_takeover).then_some(&request.host)
-            });
-            let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
-            let (subject, source) = ((&**self.revision, &group), (&from, number));
-            let found = match requested {
-                Some(host) => successor(self.view, subject, source, Some(host)),
-                None if self.may_fail_over(&group, &from) => {
-                    // `whatif` must not wait: hosts only verify their copies after a real failure.
-                    automatic_successor(self.view, subject, source).filter(|found| {
-                        self.view.outage.is_some()
-                            || !awaits_verification(self.view, subject, *found)
-                    })
-                }
-                None => None,
-            };
-            if let Some((host, copy)) = found {
-                // A user may ask on the small side of a partition, where nobody knows whether commits still wait.
-                let is_sure = requested.is_none() || self.may_fail_over(&group, &from);
-                let in_sync = is_sure.then(|| sync::in_sync(self.view, host, copy));
-                let takeover = Takeover {
-                    number: number + 1,
-                    host: host.clone(),
-                    from,
-                    was_down: is_dead,
-                    copied: copy.at,
-                    at: self.view.wall().unwrap_or_default(),
-                    sequence: self.revision.sequence,
-                    moved: false,
-                    earlier: BTreeSet::new(),
-                    in_sync: in_sync.unwrap_or_default(),
-                };
-                self.fail_over(&group, &takeover);
+            self.choose_copy((self.revision, &group), from);
+        }
+    }
+
+    /// Like [`Self::take_over`] for an app that is down, and only on request.
+    pub(super) fn take_over_while_down(&mut self) {
+        if self.view.promoted.is_none_or(BTreeMap::is_empty) {
+            return;
+        }
+        for LedGroup { revision, group, .. } in leaders::of_down_apps(self.view) {
+            let is_requested = revision.app == *self.app && self.requested_host(&group).is_some();
+            let from = group.source(self.view, &self.pins).filter(|_| is_requested);
+            if let Some(from) = from.filter(|from| group.has_failed_on(self.view, from)) {
+                self.choose_copy((revision, &group), from);
             }
         }
+    }
+
+    /// Returns the host to which a user has asked to fail a group over.
+    fn requested_host(&self, group: &Group) -> Option<&'a HostId> {
+        group.volumes.keys().find_map(|volume| {
+            let request = self.view.promoted?.get(volume)?;
+            (last_takeover(self.view, volume) <= request.last_takeover).then_some(&request.host)
+        })
+    }
+
+    /// Fails a group over from a failed host, if a user has asked for that or it is due.
+    fn choose_copy(&mut self, subject @ (_, group): (&Revision, &Group), from: HostId) {
+        let requested = self.requested_host(group);
+        let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
+        let source = (&from, number);
+        let found = match requested {
+            Some(host) => manual_successor(self.view, subject, source, Some(host)),
+            None if self.may_fail_over(group, &from) => {
+                // `whatif` must not wait: hosts only verify their copies after a real failure.
+                automatic_successor(self.view, subject, source).filter(|found| {
+                    self.view.outage.is_some() || !awaits_verification(self.view, subject, *found)
+                })
+            }
+            None => None,
+        };
+        let Some((host, copy)) = found else { return };
+        // A user may ask on the small side of a partition, where nobody knows whether commits still wait.
+        let is_sure =
+            copy.number == number && (requested.is_none() || self.may_fail_over(group, &from));
+        let in_sync = is_sure.then(|| sync::in_sync(self.view, host, copy));
+        let takeover = Takeover {
+            number: number + 1,
+            host: host.clone(),
+            was_down: self.view.liveness(&from) == Liveness::Dead,
+            from,
+            copied: copy.at,
+            at: self.view.wall().unwrap_or_default(),
+            sequence: self.revision.sequence,
+            moved: false,
+            earlier: BTreeSet::new(),
+            in_sync: in_sync.unwrap_or_default(),
+        };
+        self.fail_over(group, &takeover);
     }
 
     fn fail_over(&mut self, group: &Group, takeover: &Takeover) {

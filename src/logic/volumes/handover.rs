@@ -34,9 +34,11 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
-        // If the volume failed over to this host and has since moved away, a partial copy is from a later move.
+        // If the volume has arrived on this host and has since moved away, a partial copy is from a later move.
         let has_passed = || {
-            lost_to(view, volume, from).is_some() && recorded_recipient(view, volume, at).is_some()
+            recorded_recipient(view, volume, at).is_some()
+                && (lost_to(view, volume, from).is_some()
+                    || records::has_ended(view, volume, from, at))
         };
         let is_partial =
             view.has_volume(at, &incoming(volume)) || records::is_receiving(view, volume, at);
@@ -173,7 +175,7 @@ pub fn is_taken_over(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) 
 }
 
 /// Returns the takeovers of all apps that their new hosts have not carried out yet, with their volumes.
-pub(crate) fn pending_takeovers<'v>(
+pub fn pending_takeovers<'v>(
     view: &'v ClusterView<'_>,
 ) -> impl Iterator<Item = (&'v String, &'v Takeover)> {
     let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
@@ -188,7 +190,19 @@ pub fn has_acted_on(
     takeover: &Takeover,
 ) -> bool {
     let done = view.state.standbys_of(host).and_then(|report| report.done.get(volume));
-    done.is_some_and(|done| *done >= takeover.number)
+    done.is_some_and(|done| {
+        *done > takeover.number
+            || *done == takeover.number && !has_forked(view, volume, host, takeover)
+    })
+}
+
+/// Returns true if a host still has the volume from a rival takeover with the same number, which has lost to this one.
+/// Once the volume has left the winner, it may have moved to that host instead.
+fn has_forked(view: &ClusterView<'_>, volume: &str, host: &HostId, takeover: &Takeover) -> bool {
+    takeover.earlier.contains(host)
+        && !takeover.moved
+        && view.has_volume(host, volume)
+        && [host, &takeover.host].iter().all(|one| recorded_recipient(view, volume, one).is_none())
 }
 
 /// Returns true if a live host has a volume, and the copy that a takeover made elsewhere has been removed since.
@@ -218,7 +232,6 @@ pub(super) fn new_takeovers<'a>(
     volume: &str,
     host: &HostId,
 ) -> impl Iterator<Item = (&'a Plan, &'a Takeover)> {
-    let done = view.state.standbys_of(host).and_then(|report| report.done.get(volume));
     let with_data = view.plans.values().filter(|plan| !plan.pins.is_empty());
     let rivals = with_data.flat_map(|plan| view.rivals(plan));
     // Other hosts never see the plans that this host cannot store.
@@ -227,7 +240,7 @@ pub(super) fn new_takeovers<'a>(
     };
     let plans = view.plans.values().copied().chain(rivals.filter(is_known));
     let all = plans.filter_map(move |plan| Some((plan, plan.takeovers.get(volume)?)));
-    all.filter(move |(_, takeover)| done.is_none_or(|done| *done < takeover.number))
+    all.filter(move |(_, takeover)| !has_acted_on(view, volume, host, takeover))
 }
 
 /// Returns true if a host has all or part of a volume, or a standby copy that is about to become it.
@@ -272,6 +285,15 @@ pub fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
 /// Returns true if the files of an incoming move may be under the name of a volume, without being the current copy.
 pub fn is_half_installed(view: &ClusterView<'_>, volume: &str) -> bool {
     records::is_installing(view, volume, view.me)
+}
+
+/// Returns true if this host must not replace its files of a volume yet: it is installing them, or it has sent them to a
+/// host that may still fail to install them.
+pub fn has_unfinished_move(view: &ClusterView<'_>, volume: &str) -> bool {
+    let mut own =
+        records::outgoing(view).filter(|(_, set)| set.from == *view.me && set.has(volume));
+    is_half_installed(view, volume)
+        || own.any(|(source, set)| records::awaits_install(view, source, set))
 }
 
 /// Returns true if a host has committed the move of a volume, and its recipient has it or is alive to install it.

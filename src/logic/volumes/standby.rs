@@ -6,28 +6,31 @@ pub mod fallback;
 mod freshness;
 pub mod health;
 mod keepers;
+pub mod leaders;
 mod selection;
 pub mod sync;
 pub mod sync_gaps;
 pub mod work;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
 pub(crate) use self::selection::awaits_verification;
-pub use self::selection::successor;
+pub use self::selection::{is_chosen, manual_successor, successor};
 use super::copyable::skip_reason;
 use super::handover::has_left;
+use super::missing::lacks;
 pub use crate::deprecated::standby::*;
 use crate::placement::locate::{Sharing, sharing};
 use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{
-    AppName, Assignment, Deployment, HostId, MountSource, Replicas, Revision, SealedRevision,
-    ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name, is_within,
-    stable_hash,
+    AppName, Assignment, Deployment, HostId, Liveness, MountSource, Replicas, Revision,
+    SealedRevision, ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, is_path_name,
+    is_within, stable_hash,
 };
 
 /// Longest silence of a host before a copy takes over by itself. The host's services stop writing earlier.
@@ -94,12 +97,24 @@ impl Group {
     /// Returns true if this app plans the takeover. If the leader is down, the first follower by name does, because a
     /// new leader is only chosen while the data's host is up.
     pub fn plans_takeover(&self, view: &ClusterView<'_>) -> bool {
-        let Some(leader) = &self.leader else { return true };
+        let Some(leader) = &self.leader else { return !self.is_outranked(view) };
         let comes_first = |other: &SealedRevision| {
             other.app < self.app || other.data.managed[self.name()].leader.is_none()
         };
         !super::running(view).any(|one| one.app == *leader && one.data_spec(self.name()).is_some())
             && !self.followers(view).any(comes_first)
+    }
+
+    /// Returns true if another app leads the same data too, and comes first. Each side of a partition may have chosen its
+    /// own leader.
+    fn is_outranked(&self, view: &ClusterView<'_>) -> bool {
+        let rank = |group: &Self| (Reverse(group.volumes.len()), group.app.clone());
+        let others = super::running(view).filter(|other| other.app != self.app);
+        others.flat_map(groups).any(|other| {
+            other.leader.is_none()
+                && other.volumes.keys().any(|name| self.volumes.contains_key(name))
+                && rank(&other) < rank(self)
+        })
     }
 
     /// Returns the running apps that follow these volumes.
@@ -162,6 +177,11 @@ impl Group {
             return Some(target.clone());
         }
         (!self.volumes.keys().any(|name| has_left(view, name, pinned))).then(|| pinned.clone())
+    }
+
+    /// Returns true if a host is dead, or cannot find a part of the group.
+    pub fn has_failed_on(&self, view: &ClusterView<'_>, host: &HostId) -> bool {
+        view.liveness(host) == Liveness::Dead || lacks(view, host, self)
     }
 
     /// Returns true if the volumes can continue from a copy. The copy may date from when they were copied together with

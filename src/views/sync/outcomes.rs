@@ -130,7 +130,8 @@ pub fn promised(
         fails_over(view, group, from)
             && time_until_fenced(view, from).is_some_and(|left| left.is_zero())
     };
-    if has_stopped { in_sync(view, host, copy) } else { BTreeSet::new() }
+    let is_current = copy.number == group.last_takeover(view);
+    if has_stopped && is_current { in_sync(view, host, copy) } else { BTreeSet::new() }
 }
 
 /// Returns why commits may be lost.

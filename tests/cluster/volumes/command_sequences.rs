@@ -280,3 +280,37 @@ fn forced_removal_takes_both_users_of_a_moved_volume_to_its_copy() {
         });
     }
 }
+
+#[test]
+fn data_of_an_app_that_is_down_fails_over_on_request() {
+    let cluster = Cluster::with_images(3, &["busybox:1"]);
+    let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
+    let apps = ["blog", "shop"].map(|name| (name, App::new(&cluster, name, &text)));
+    for (name, app) in &apps {
+        app.run("up --no-monitor").success();
+        app.run(&format!("volume mv --replace {name}_data h3")).success();
+        app.append(name);
+        let log = format!("/var/lib/docker/volumes/{name}_data.standby/_data/{name}_data/log");
+        wait_for("a copy has the write, and is listed", LONG_TIMEOUT, || {
+            let has_it = |host: &&str| cluster.exec(host, &["grep", name, &log]).code == 0;
+            let list = app.run("volume ls").stdout;
+            let is_listed = |line: &str| line.starts_with(name) && line.contains(" old");
+            ["h1", "h2"].iter().any(has_it) && list.lines().any(is_listed)
+        });
+        app.run("down").success();
+    }
+    let [(_, blog), (_, shop)] = &apps;
+    blog.assert_refused("volume failover --dry-run blog", "is on a failed host or disk");
+    cluster.control(&["kill", "h3"]);
+
+    // The host does not count as dead yet.
+    let plan = shop.run("host forget --dry-run --force h3");
+    plan.assert_exit(0, "fails over to its standby copy");
+    blog.run("volume failover --yes blog").assert_exit(0, "is failing over");
+    assert!(!blog.run("volume ls --json").stdout.contains("failing_over"));
+    shop.run("host forget --yes --force h3").assert_exit(0, "fails over to its standby copy");
+    for (name, app) in &apps {
+        app.run("up --no-monitor").success();
+        assert_eq!(app.log(), *name);
+    }
+}

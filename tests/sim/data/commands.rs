@@ -10,7 +10,8 @@ use muster_logic::core::{Core, Event};
 use muster_logic::placement::locate::{LocateInput, Note, sharing};
 use muster_logic::testing::bind;
 use muster_logic::volumes::admission::{self, Admitted, admit};
-use muster_logic::volumes::standby::{groups, successor};
+use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::manual_successor;
 use muster_logic::volumes::uses::{
     VolumeUsers, current_on, is_current_here, local_uses, other_user,
 };
@@ -239,6 +240,8 @@ impl Model {
         let own = app.own_volume(self.setup.shared).filter(|_| intent == Intent::RemoveWithVolumes);
         let last = last_run(&self.core(at).view(), &app.name());
         let had_volume = last.zip(own).is_some_and(|(last, own)| mounts(last, own));
+        let known =
+            Vec::from_iter(self.core(at).state().revisions(&app.name()).map(|it| it.0.clone()));
         let admitted = self.submit(at, Revision { app: app.name(), ..removed(intent) }, "down")?;
         // `down` skips connection draining. If an `up` followed at once, the draining check would fail.
         self.world.run_for(Duration::from_millis(100));
@@ -249,6 +252,8 @@ impl Model {
             // The plan announced the deletion, and the command waits for it.
             self.ledger(own).is_deleting = true;
             let hosts = self.responding(at);
+            let silent = self.members().filter(|host| !hosts.contains(host));
+            self.ledger(own).discarded = silent.map(|host| (host, known.clone())).collect();
             self.await_result("`down -v`", |model| {
                 hosts.iter().all(|host| !model.world.has_volume(*host, own))
             });
@@ -361,12 +366,9 @@ impl Model {
     /// Asks the coordinator to promote the standby copy. Returns the old host, which is off.
     pub(super) fn request_promotion(&mut self, at: usize) -> Option<usize> {
         let (name, view) = (self.shared(), self.core(at).view());
-        let (revision, group) = [App::Shop, App::Blog].into_iter().find_map(|app| {
-            let revision = self.running(at, app)?;
-            let mut led = groups(&revision).into_iter().filter(|group| group.plans_takeover(&view));
-            Some((revision.clone(), led.find(|group| group.volumes.contains_key(name))?))
-        })?;
-        let from = group.host(&view.plans.get(&revision.app)?.pins);
+        let LedGroup { revision, plan, group } =
+            leaders::all(&view).into_iter().find(|one| one.group.volumes.contains_key(name))?;
+        let from = group.host(&plan.pins);
         let from = from.filter(|from| view.liveness(from) == Liveness::Dead)?;
         let volumes = group.volumes.keys().cloned().collect();
         let old = self.world.index[from];
@@ -374,7 +376,7 @@ impl Model {
             return None;
         }
         let (host, _) =
-            successor(&view, (&revision, &group), (from, group.last_takeover(&view)), None)?;
+            manual_successor(&view, (revision, &group), (from, group.last_takeover(&view)), None)?;
         let (host, coordinator) =
             (host.clone(), self.world.index[self.core(at).coordinator(&revision.app)]);
         self.world.can_reach(at, coordinator).then_some(())?;

@@ -6,7 +6,7 @@ use muster_data_steps::{Host, request};
 use muster_logic::core::Event;
 use muster_model::VolumeSpec;
 
-use super::{Action, BLOG_VOLUME, Hosts, Model, Setup, Shared, VOLUME};
+use super::{Action, App, BLOG_VOLUME, Hosts, Model, Setup, Shared, VOLUME};
 
 /// Both apps continue on the standby copy, although earlier moves have left old files on the other hosts. `route` lists
 /// the target of each move as an offset from the first owner.
@@ -38,5 +38,30 @@ pub(crate) fn passes_over_old_files(n_hosts: usize, route: &[usize], seed: u64) 
     let owner = model.owner().expect("a host is left");
     for volume in [VOLUME, BLOG_VOLUME] {
         assert!(model.world.is_mounted(owner, volume), "`{volume}` is not in use on the new host");
+    }
+}
+
+/// The apps in `down` go down in that order. After the removal, they start on the standby copy in the same order.
+pub(crate) fn fails_over_apps_that_are_down(shared: Shared, down: &[App], seed: u64) {
+    let mut model = Model::launch(Setup { hosts: Hosts::Three, shared }, seed, true);
+    for app in down {
+        model.take((0, Action::Down(*app), 10_000)).expect("the app runs");
+    }
+    model.take((0, Action::PowerOffOwner, 8_000)).expect("the host is on");
+    let others = model.world.others(model.owner().expect("its disk has the data"));
+    let at = others[seed as usize % others.len()];
+
+    let old = model.request_promotion(at).expect("it has a standby copy");
+    assert!(model.world.change(at, Event::Removed(model.world.hosts[old].id.clone())));
+    model.removed = Some(old);
+    model.advance(Duration::from_secs(10));
+    let n_before = model.n_writes;
+    for app in down {
+        model.take((at, Action::Up(*app, 0), 10_000)).expect("its data is on one host");
+    }
+    let owner = model.owner().expect("a host is left");
+    for name in model.setup.data() {
+        assert!(model.world.is_mounted(owner, name), "`{name}` is not in use on the new host");
+        assert!(model.world.contents.of(owner, name).iter().any(|write| *write < n_before));
     }
 }

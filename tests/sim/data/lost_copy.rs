@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use muster_data_steps::damage::{self, Blocked};
 use muster_data_steps::{Host, recovery, request};
+use muster_logic::core::Event;
 use muster_logic::volumes::aside::{APP, Reason, SetAsideVolume};
 use muster_logic::volumes::standby::damage::Damage;
 use muster_model::{VolumeSpec, WallSeconds};
 
 use super::agent::Mishap;
 use super::contents::{Writes, standby};
-use super::{Action, FOLDER, Hosts, Model, Setup, Shared, VOLUME};
+use super::{Action, App, FOLDER, Hosts, Model, Setup, Shared, VOLUME};
 
 /// Long enough for a failover.
 const RECOVERY_TIME: Duration = Duration::from_secs(45);
@@ -62,6 +63,66 @@ pub(crate) fn intact_copy_takes_over() {
         model.advance(RECOVERY_TIME);
         assert!(model.world.is_mounted(intact, FOLDER), "the app stays down after {fault:?}");
     }
+}
+
+/// The chosen standby host fails too, before or after it has installed its copy. The other copy needs a user's request.
+pub(crate) fn other_copy_takes_over_on_request() {
+    for is_installed in [false, true] {
+        let (mut model, [source, chosen, other]) = fail_twice(is_installed);
+        assert!(!model.world.is_mounted(other, FOLDER), "an earlier copy has taken over by itself");
+        model.take((other, Action::Promote, 10_000)).expect("it has a copy");
+        model.revive(source);
+        model.revive(chosen);
+        model.advance(RECOVERY_TIME);
+        for name in model.setup.data() {
+            assert!(model.world.is_mounted(other, name), "`{name}` is not in use");
+        }
+    }
+}
+
+/// Both failed hosts are removed without a failover, and the apps start over.
+pub(crate) fn other_copy_outlives_the_removal_of_both_hosts() {
+    let (mut model, [source, chosen, other]) = fail_twice(true);
+    let last = model.world.contents.copied(other, VOLUME).pop_last().expect("it has a copy");
+    model.ledgers.values_mut().for_each(|ledger| ledger.confirmed.clear());
+    for host in [source, chosen] {
+        assert!(model.world.change(other, Event::Removed(model.world.hosts[host].id.clone())));
+    }
+    model.advance(Duration::from_secs(10));
+    model.take((other, Action::Up(App::Shop, 0), 45_000)).expect("nothing is in the way");
+    assert!(model.world.is_mounted(other, VOLUME), "the app has not started over");
+    let mut all = model.world.contents.all();
+    assert!(all.any(|(host, writes)| host == other && writes.contains(&last)));
+}
+
+/// Cuts the power of the owner, and then of its successor before that has been copied. Returns those two hosts, and the
+/// one with the other copy.
+fn fail_twice(is_installed: bool) -> (Model, [usize; 3]) {
+    let setup = Setup { hosts: Hosts::TwoCopies, shared: Shared::Folder };
+    let mut model = Model::launch(setup, 1, true);
+    let source = model.owner().expect("the app runs");
+    let has_copy = |host: &usize| !model.world.contents.copied(*host, FOLDER).is_empty();
+    let keepers = Vec::from_iter(model.members().filter(has_copy));
+    model.world.contents.bad_disks.extend(keepers.iter().filter(|_| !is_installed));
+    model.world.power_off(source);
+    let chosen = |model: &Model| {
+        let mut plans = model.core(keepers[0]).state().plans();
+        let host = model.world.index[&plans.find_map(|plan| plan.takeovers.get(FOLDER))?.host];
+        (!is_installed || model.world.is_mounted(host, FOLDER)).then_some(host)
+    };
+    let deadline = model.world.now + RECOVERY_TIME;
+    while chosen(&model).is_none() {
+        assert!(model.world.now < deadline, "nothing has failed over");
+        // Postpones the next update of the other copy.
+        model.n_ticks = 0;
+        model.advance(Duration::from_millis(500));
+    }
+    let chosen = chosen(&model).expect("it was awaited");
+    let other = keepers.into_iter().find(|host| *host != chosen).expect("there are two copies");
+    model.world.power_off(chosen);
+    model.world.contents.bad_disks.clear();
+    model.advance(RECOVERY_TIME);
+    (model, [source, chosen, other])
 }
 
 /// The files of the copy disappear on a host that still has an old volume of the same name.

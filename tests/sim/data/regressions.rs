@@ -2,9 +2,9 @@
 
 use super::Action::{
     BackUp, CutWitness, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Interrupt,
-    Isolate, KillAgent, LoseDisk, Move, PowerOff, PowerOffOwner, Promote, Prune, Rehearse, Remove,
-    RemoveHost, Restart, Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop, Unplug,
-    Up, Update,
+    Isolate, KillAgent, LoseDisk, Move, PowerOff, PowerOffOwner, PowerOn, Promote, Prune, Rehearse,
+    Remove, RemoveHost, Restart, Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop,
+    Unplug, Up, Update,
 };
 use super::App::{Blog, Shop};
 use super::agent::Mishap;
@@ -789,5 +789,73 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (1, Move(2, true), 0),
             (1, Move(1, false), 200),
         ],
+    ),
+    (
+        "return of a host that has missed `down -v`, and only reaches the witness",
+        (Hosts::Witness, Shared::Volume),
+        9_700_138,
+        &[
+            (1, Unplug(0), 20_000),
+            (0, PowerOffOwner, 200),
+            (1, DownWithVolumes(Shop), 8_000),
+            (0, PowerOn(1), 0),
+            (1, Unplug(0), 200),
+            (1, Rollback(Shop), 20_000),
+        ],
+    ),
+    (
+        "move back from a host that fails to install the volume",
+        (Hosts::Three, Shared::Volume),
+        11_000_078,
+        &[
+            (0, Interrupt(3, Mishap::BadDisk), 1_500),
+            (1, Move(0, false), 200),
+            (2, Promote, 1_500),
+            (1, Move(1, false), 1_500),
+        ],
+    ),
+    (
+        "a leader from each side of a partition",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        11_000_083,
+        &[
+            (1, Up(Shop, 2), 1_500),
+            (2, Isolate(2), 1_500),
+            (1, Down(Shop), 20_000),
+            (2, Restart(Shop), 200),
+            (1, Heal, 8_000),
+            (0, PowerOffOwner, 20_000),
+            (2, BackUp, 1_500),
+        ],
+    ),
+    (
+        "move back while the plan of an app that is down is two moves behind",
+        (Hosts::Auto(5), Shared::FolderOfOtherService),
+        11_001_107,
+        &[
+            (0, Down(Blog), 200),
+            (2, Move(1, false), 0),
+            (3, Heal, 20_000),
+            (1, Move(3, true), 1_500),
+            (1, Move(1, false), 0),
+        ],
+    ),
+    (
+        "a manual failover on each side of a partition",
+        (Hosts::TwoCopies, Shared::FolderOfOtherService),
+        11_001_106,
+        &[
+            (0, Isolate(2), 200),
+            (0, PowerOffOwner, 1_500),
+            (1, Prune, 8_000),
+            (1, Promote, 20_000),
+            (2, Promote, 20_000),
+        ],
+    ),
+    (
+        "update just as a host gives up its missing data",
+        (Hosts::Auto(2), Shared::FolderOfOtherService),
+        11_001_290,
+        &[(1, LoseDisk, 0), (1, Update(Shop, false), 20_000), (0, Up(Shop, 2), 0)],
     ),
 ];

@@ -70,7 +70,7 @@ impl World {
         from: &HostId,
     ) -> Option<()> {
         let name = &volume.spec.name;
-        (!handover::is_half_installed(&self.hosts[host].core.as_ref()?.view(), name))
+        (!handover::has_unfinished_move(&self.hosts[host].core.as_ref()?.view(), name))
             .then_some(())?;
         let copied = self.run_step(host, async |agent| {
             let _lock = agent.lock(name, Duration::ZERO).await?;

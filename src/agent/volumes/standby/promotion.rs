@@ -12,14 +12,12 @@ use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
-use muster_logic::volumes::missing::lacks;
 use muster_logic::volumes::shares::is_only_cut_off;
-use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
+use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
 use muster_logic::volumes::uses::other_user;
 use muster_logic::volumes::witness::{ID_LABEL, label};
-use muster_model::{
-    AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
-};
+use muster_model::{AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, WallSeconds};
 use muster_views::format_age;
 use muster_views::hosts::unknown_host_hint;
 use muster_views::sync::outcomes::promised;
@@ -50,8 +48,10 @@ impl Cluster {
             self.plan_promotion(&app, volume, host).await?;
             return Ok(found);
         }
-        let call = calls::Promote { app, volume, host };
+        let call = calls::Promote { app: app.clone(), volume: volume.clone(), host: host.clone() };
         self.call(&coordinator, &call, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
+        // The next request to this agent has to see the takeover.
+        self.await_takeover_plan(&app, &volume, &host).await?;
         Ok(found)
     }
 
@@ -65,9 +65,19 @@ impl Cluster {
     ) -> Result<(), ApiError> {
         tracing::info!(%host, "promoting a standby copy");
         self.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
+        self.await_takeover_plan(app, &volume, &host).await
+    }
+
+    /// Waits until this host has a plan in which a volume fails over to `host`.
+    async fn await_takeover_plan(
+        &self,
+        app: &AppName,
+        volume: &str,
+        host: &HostId,
+    ) -> Result<(), ApiError> {
         let deadline = Instant::now() + PLAN_TIMEOUT;
         loop {
-            let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
+            let (app, volume, host) = (app.clone(), volume.to_owned(), host.clone());
             let query = move |core: &Core| {
                 // The record of an earlier takeover stays in the plan after the volume has moved on.
                 let plan = core.state().plan(&app).filter(|it| it.pins.get(&volume) == Some(&host));
@@ -95,37 +105,25 @@ fn prepare(
     now: WallSeconds,
 ) -> Result<(VolumePromoted, HostId), ApiError> {
     let name = &request.volume;
-    let all = standby_volumes(view);
-    let Some((revision, plan, group)) =
-        all.iter().find(|(_, _, group)| group.volumes.contains_key(name))
+    let all = leaders::all(view);
+    let Some(led @ LedGroup { revision, plan, group }) =
+        all.iter().find(|one| one.group.volumes.contains_key(name))
     else {
-        let mut apps = view.state.apps().filter_map(|app| last_run(view, app));
-        if let Some(down) =
-            apps.find(|last| groups(last).iter().any(|one| one.volumes.contains_key(name)))
-        {
-            let pinned = view.plans.get(&down.app).and_then(|plan| plan.pins.get(name));
-            let hint = match pinned.is_some_and(|host| !view.state.is_removed(host)) {
-                true => "start it with `muster up -d` or `muster rollback -d`, and then fail over",
-                false => {
-                    "its host was removed, so `muster up` starts without its data, and turns the standby copy into \
-                     local copies; put those back with `muster volume recover`"
-                }
-            };
-            return Err(
-                ApiError::user(format!("app `{}` uses `{name}`, but is down", down.app)).hint(hint)
-            );
-        }
-        let known = all.iter().flat_map(|(_, _, group)| group.volumes.keys()).map(String::as_str);
-        let otherwise = "name a volume, an app or a host with standby copies; `muster volume protect` makes them";
-        return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))
-            .hint(did_you_mean(name, known, otherwise)));
+        let known = all.iter().flat_map(|one| one.group.volumes.keys()).map(String::as_str);
+        return Err(without_takeover(view, name, known));
     };
-    let from = &group.source(view, &plan.pins).ok_or_else(|| {
+    let from = &led.source(view).ok_or_else(|| {
         ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
             .hint("try again in a moment")
     })?;
+    if view.state.is_removed(from) {
+        return Err(ApiError::user(format!("the host of volume `{name}` was removed")).hint(
+            "`muster up` starts without its data, and turns any standby copy into local copies; put those back \
+             with `muster volume recover`",
+        ));
+    }
     let previous_host = view.host_name(from);
-    if view.liveness(from) != Liveness::Dead && !lacks(view, from, group) {
+    if !group.has_failed_on(view, from) {
         if let Some(app) = awaits_takeover(view, name, from) {
             let message = format!("volume `{name}` is still failing over to `{previous_host}`");
             return Err(ApiError::user(message).hint(format!("`muster ps -p {app}` says why")));
@@ -153,7 +151,7 @@ fn prepare(
             .hint(unknown_host_hint(view, host)));
     }
     let number = group.last_takeover(view);
-    let found = successor(view, (revision, group), (from, number), on);
+    let found = manual_successor(view, (revision, group), (from, number), on);
     let (host, copy @ StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
         let subject = request
             .host
@@ -171,6 +169,12 @@ fn prepare(
         };
         ApiError::user(format!("{subject} a complete copy of volume `{name}`")).hint(hint)
     })?;
+    // Only a replica can say what a blocked takeover waits for.
+    if copy.is_damaged() && plan.intent != Intent::Run {
+        let (app, host) = (&group.app, view.host_name(host));
+        return Err(ApiError::user(format!("the copy of `{name}` on host `{host}` is damaged"))
+            .hint(format!("start app `{app}` with `muster up -d`, and try again")));
+    }
     let promoted = VolumePromoted {
         app: group.app.clone(),
         volume: name.clone(),
@@ -187,12 +191,31 @@ fn prepare(
     Ok((promoted, host.clone()))
 }
 
+/// Explains why no app would plan a takeover of a volume. `known` are the volumes that can fail over.
+fn without_takeover<'n>(
+    view: &ClusterView<'_>,
+    name: &str,
+    known: impl Iterator<Item = &'n str>,
+) -> ApiError {
+    let mut apps = view.state.apps().filter_map(|app| last_run(view, app));
+    let has_copies =
+        |last: &&SealedRevision| groups(last).iter().any(|one| one.volumes.contains_key(name));
+    if let Some(down) = apps.find(has_copies) {
+        let message = format!("app `{}` uses `{name}`, but is down", down.app);
+        return ApiError::user(message)
+            .hint("start it with `muster up -d` or `muster rollback -d`, and then fail over");
+    }
+    let otherwise =
+        "name a volume, an app or a host with standby copies; `muster volume protect` makes them";
+    ApiError::user(format!("no other host keeps copies of volume `{name}`"))
+        .hint(did_you_mean(name, known, otherwise))
+}
+
 /// Previews the failovers from a failed host. Skips damaged copies, and targets where Docker is down.
 pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Vec<VolumePromoted> {
     let view = &core.view();
-    let all = standby_volumes(view).into_iter();
-    let own = all.filter(|(_, plan, group)| group.source(view, &plan.pins).as_ref() == Some(host));
-    let previews = own.filter_map(|(_, _, group)| {
+    let own = leaders::all(view).into_iter().filter(|one| one.source(view).as_ref() == Some(host));
+    let previews = own.filter_map(|LedGroup { group, .. }| {
         let request = PromoteVolume { volume: group.name().to_owned(), host: None, dry_run: true };
         prepare(view, &request, now).ok()
     });
@@ -205,22 +228,6 @@ pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Ve
         .filter(|(found, to)| !found.damaged && has_docker(to))
         .map(|(found, _)| found)
         .collect()
-}
-
-/// Returns all volumes with copies.
-fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a Plan, Group)> {
-    let plans = view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty());
-    let running = plans.filter_map(|(app, plan)| {
-        let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run)?;
-        Some((winner, *plan))
-    });
-    let all = running.flat_map(|(revision, plan)| {
-        groups(revision)
-            .into_iter()
-            .filter(|group| group.plans_takeover(view))
-            .map(move |group| (revision, plan, group))
-    });
-    all.collect()
 }
 
 /// Returns what users should know about the copies of a revision when they submit it.
@@ -260,7 +267,7 @@ pub(crate) fn advice(
         let number = view.plans.get(&revision.app).map(|plan| group.number(&plan.takeovers));
         let copy = from.filter(is_lost).and_then(|from| {
             let source = (from, number.unwrap_or_default());
-            successor(view, (revision, &group), source, None)
+            manual_successor(view, (revision, &group), source, None)
         });
         if let Some((host, copy)) = copy {
             let message = describe(view, name, host, copy, now);

@@ -15,6 +15,7 @@ use crate::volumes::send;
 use muster_data_steps::{Host, damage, fallback, retire, takeover};
 use muster_logic::core::{Core, Event, StandbyEvent};
 use muster_logic::volumes::standby::damage::copies_to_verify;
+use muster_logic::volumes::standby::is_chosen;
 use muster_logic::volumes::standby::work::{Order, Work, work};
 use muster_model::{HostId, Integrity, PullPolicy, StandbyCopy};
 use muster_storage::copies::{CopyLocation, KEY, blocking, name_of};
@@ -189,9 +190,7 @@ fn has_fallbacks(core: &Core) -> bool {
 /// Returns true if a plan has made this host continue from a copy.
 fn is_promoted(core: &Core, copy: &StandbyCopy) -> bool {
     core.state().plans().flat_map(|plan| &plan.takeovers).any(|(volume, takeover)| {
-        copy.volumes.contains(volume)
-            && takeover.host == *core.me()
-            && takeover.number == copy.number + 1
+        copy.volumes.contains(volume) && takeover.host == *core.me() && is_chosen(copy, takeover)
     })
 }
 

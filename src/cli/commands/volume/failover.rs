@@ -58,12 +58,14 @@ pub(super) async fn fail_over(
     context: &Context,
 ) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let volume = match is_app_or_host(&args.volume, &context.client()).await {
+    let is_app_or_host = is_app_or_host(&args.volume, &context.client()).await;
+    let volume = match is_app_or_host {
         true => args.volume,
         false => super::resolve(args.volume, project, context).await?,
     };
     let preview = PromoteVolume { volume, host: args.host, dry_run: true };
-    let Selection { found, mut refused, is_list } = select(&preview, &context.client()).await?;
+    let Selection { found, mut refused, is_list } =
+        select(&preview, is_app_or_host, &context.client()).await?;
     let print_json = |all: &[VolumePromoted]| match all {
         [one] if !is_list => context.print_if_json(one),
         all => context.print_if_json(&all),
@@ -117,6 +119,9 @@ pub(super) async fn fail_over(
             refused.extend(args.wait.until_running(app, volumes, from, context).await.err());
         }
     }
+    if refused.is_empty() {
+        args.wait.until_failed_over(&promoted, context).await?;
+    }
     outcome(refused)
 }
 
@@ -128,7 +133,11 @@ async fn is_app_or_host(name: &str, client: &Client) -> bool {
 }
 
 /// Previews the failover of a volume, or else those of the app or host with that name.
-async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, CliError> {
+async fn select(
+    preview: &PromoteVolume,
+    is_app_or_host: bool,
+    client: &Client,
+) -> Result<Selection, CliError> {
     let error = match client.promote_volume(preview).await {
         Ok(found) => return Ok(Selection { found: vec![found], ..Selection::default() }),
         Err(error @ ClientError::Refused(_)) => error,
@@ -139,9 +148,15 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
     let Ok(plan) = client.protect(&Protect { dry_run: true, ..Protect::default() }).await else {
         return Err(error.into());
     };
+    let all = client.volumes().await?;
     let has_app = |set: &ProtectedSet| set.apps.iter().any(|app| app.as_str() == name);
     let sets = Vec::from_iter(plan.sets.iter().filter(|set| has_app(set) || set.host == *name));
-    if sets.is_empty() || plan.sets.iter().flat_map(|set| &set.data).any(|it| it.name == *name) {
+    let stranded = all.stranded.iter();
+    let stranded = Vec::from_iter(
+        stranded.filter(|set| set.host == *name || set.apps.iter().any(|app| app.as_str() == name)),
+    );
+    let is_unknown = sets.is_empty() && stranded.is_empty() && !is_app_or_host;
+    if is_unknown || plan.sets.iter().flat_map(|set| &set.data).any(|it| it.name == *name) {
         return Err(error.into());
     }
     if !sets.iter().all(|set| has_app(set)) && !sets.iter().all(|set| set.host == *name) {
@@ -150,7 +165,13 @@ async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, C
     }
     let (nodes, mut selection) =
         (client.nodes().await?, Selection { is_list: true, ..Selection::default() });
-    let all = client.volumes().await?;
+    for volume in stranded.iter().filter_map(|set| set.volumes.first()) {
+        let request = PromoteVolume { volume: volume.clone(), ..preview.clone() };
+        match client.promote_volume(&request).await {
+            Ok(found) => selection.found.push(found),
+            Err(error) => selection.refused.push(error.into()),
+        }
+    }
     for set in sets {
         let mut data = set.data.iter().filter(|data| data.included != Some(false));
         let Some(first) = data.clone().next() else { continue };

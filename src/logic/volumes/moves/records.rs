@@ -62,6 +62,14 @@ pub(crate) fn awaits_install(view: &ClusterView<'_>, source: &HostMoves, set: &S
         && of(view, &set.to).is_some_and(is_willing)
 }
 
+/// Returns true if no move of a volume is under way between two hosts. Older versions keep no record of their moves.
+pub(crate) fn has_ended(view: &ClusterView<'_>, volume: &str, from: &HostId, to: &HostId) -> bool {
+    let is_it = |set: &SetMove| (&set.from, &set.to) == (from, to) && set.has(volume);
+    super::outdated_host(view).is_none()
+        && !outgoing(view).any(|(source, set)| is_it(set) && source.open_operation(set).is_some())
+        && !incoming(view, volume, to).any(|(set, _)| is_it(set))
+}
+
 /// Returns true while the revision that ordered a move is the current one.
 pub(crate) fn is_ordered(view: &ClusterView<'_>, set: &SetMove) -> bool {
     view.plans.get(&set.app).map(|plan| &plan.revision) == set.revisions.get(&set.app)

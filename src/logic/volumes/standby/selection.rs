@@ -3,7 +3,7 @@
 use super::{Group, sync};
 use crate::view::ClusterView;
 use crate::volumes::missing::lacks;
-use muster_model::{HostId, Integrity, Liveness, Revision, StandbyCopy};
+use muster_model::{HostId, Integrity, Liveness, Revision, StandbyCopy, Takeover};
 
 /// Returns the copy from which the volumes can continue, optionally only on one host: one that is in sync, or else the
 /// newest that is not damaged. `from` had the volumes, and `number` counts earlier takeovers.
@@ -27,8 +27,33 @@ pub fn successor<'a>(
     })
 }
 
-/// Returns true if the [`successor`] is unverified and another copy could replace it. A takeover cannot be redirected
-/// once it is planned.
+/// Like [`successor`], for a user's request. If `from` has itself taken over and then failed before it was copied, the
+/// copies that its takeover passed over count too.
+pub fn manual_successor<'a>(
+    view: &ClusterView<'a>,
+    subject @ (_, group): (&Revision, &Group),
+    (from, number): (&HostId, u64),
+    on: Option<&HostId>,
+) -> Option<(&'a HostId, &'a StandbyCopy)> {
+    successor(view, subject, (from, number), on).or_else(|| {
+        let mut all = view.plans.values().filter_map(|plan| plan.takeovers.get(group.name()));
+        let last = all.find(|it| (&it.host, it.number) == (from, number) && !it.moved)?;
+        let found = successor(view, subject, (&last.from, number.checked_sub(1)?), on);
+        found.filter(|(host, _)| *host != from)
+    })
+}
+
+/// Returns true if a takeover can be from this copy on its new host.
+pub fn is_chosen(copy: &StandbyCopy, takeover: &Takeover) -> bool {
+    match takeover.number.checked_sub(copy.number) {
+        Some(1) => copy.from == takeover.from,
+        Some(2) => copy.at == takeover.copied,
+        Some(_) | None => false,
+    }
+}
+
+/// Returns true if the [`successor`] is unverified and another copy could replace it. Only a user can redirect a
+/// takeover once it is planned.
 pub(crate) fn awaits_verification(
     view: &ClusterView<'_>,
     subject: (&Revision, &Group),

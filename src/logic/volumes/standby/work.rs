@@ -6,13 +6,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::damage::{self, Damage};
-use super::{Group, SUFFIX, groups, keepers, sync};
+use super::{Group, SUFFIX, groups, is_chosen, keepers, sync};
 use crate::host::operation::{Failure, StandbyPromotion};
 use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
-use crate::volumes::handover::{awaits_takeover, handover, is_arriving, is_taken_over};
+use crate::volumes::handover::{
+    awaits_takeover, handover, has_acted_on, is_arriving, is_taken_over,
+};
 use crate::volumes::missing::{lacks, lacks_original};
 use crate::volumes::snapshots::is_on_trial;
 use crate::volumes::{last_run, moves, planned_data, planned_revision};
@@ -156,9 +158,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 ));
             }
         }
-        let is_new = |(volume, takeover): &(&String, &Takeover)| {
-            own.done.get(*volume).is_none_or(|done| *done < takeover.number)
-        };
+        let is_new = |(volume, it): &(&String, &Takeover)| !has_acted_on(view, volume, view.me, it);
         for (volume, takeover) in plan.takeovers.iter().filter(is_new) {
             if takeover.host == *view.me {
                 // The service starts with the copy in a moment.
@@ -287,7 +287,7 @@ pub fn continues<'n>(
             incoming_takeover(view, &revision.app, volume).is_some_and(|it| it.number == number)
         };
         let (copy, info) = copies
-            .filter(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
+            .filter(|(_, copy)| is_chosen(copy, takeover))
             .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
             .ok_or_else(|| {
                 damage::failure(view, &[(name.clone(), vec![Damage::Missing])].into())
@@ -320,13 +320,13 @@ fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
     is_lost && !is_superseded(view, copy)
 }
 
-/// Returns true if all volumes of a copy have been taken over since it was made.
+/// Returns true if all volumes of a copy have been taken over since it was made, by a host that is still a member.
 pub(super) fn is_superseded(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
     let has_continued = |volume| {
         view.plans
             .values()
             .filter_map(|plan| plan.takeovers.get(volume))
-            .any(|takeover| takeover.number > copy.number)
+            .any(|it| it.number > copy.number && !view.state.is_removed(&it.host))
     };
     copy.volumes.iter().all(has_continued)
 }
