@@ -300,7 +300,7 @@ fn data_of_an_app_that_is_down_fails_over_on_request() {
         app.run("down").success();
     }
     let [(_, blog), (_, shop)] = &apps;
-    blog.assert_refused("volume failover --dry-run blog", "is on a failed host or disk");
+    blog.assert_refused("volume failover --dry-run blog", "has no standby copy from a failed host");
     cluster.control(&["kill", "h3"]);
 
     // The host does not count as dead yet.

@@ -10,7 +10,7 @@ use crate::ui::{show, terminal};
 use muster_api::client::{Client, ClientError};
 use muster_api::{PromoteVolume, Protect, ProtectedSet, VolumePromoted};
 use muster_logic::volumes::aside;
-use muster_model::Liveness;
+use muster_model::{Intent, Liveness, is_path_name};
 
 /// Continue with the standby copies after a host or disk has failed
 ///
@@ -58,14 +58,12 @@ pub(super) async fn fail_over(
     context: &Context,
 ) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
-    let is_app_or_host = is_app_or_host(&args.volume, &context.client()).await;
-    let volume = match is_app_or_host {
+    let volume = match is_app_or_host(&args.volume, &context.client()).await {
         true => args.volume,
         false => super::resolve(args.volume, project, context).await?,
     };
     let preview = PromoteVolume { volume, host: args.host, dry_run: true };
-    let Selection { found, mut refused, is_list } =
-        select(&preview, is_app_or_host, &context.client()).await?;
+    let Selection { found, mut refused, is_list } = select(&preview, &context.client()).await?;
     let print_json = |all: &[VolumePromoted]| match all {
         [one] if !is_list => context.print_if_json(one),
         all => context.print_if_json(&all),
@@ -132,12 +130,13 @@ async fn is_app_or_host(name: &str, client: &Client) -> bool {
         || hosts.iter().flatten().any(|host| host.name == name)
 }
 
+async fn is_down_app(name: &str, client: &Client) -> bool {
+    !is_path_name(name)
+        && client.revision(&name.into()).await.is_ok_and(|app| app.intent == Intent::Remove)
+}
+
 /// Previews the failover of a volume, or else those of the app or host with that name.
-async fn select(
-    preview: &PromoteVolume,
-    is_app_or_host: bool,
-    client: &Client,
-) -> Result<Selection, CliError> {
+async fn select(preview: &PromoteVolume, client: &Client) -> Result<Selection, CliError> {
     let error = match client.promote_volume(preview).await {
         Ok(found) => return Ok(Selection { found: vec![found], ..Selection::default() }),
         Err(error @ ClientError::Refused(_)) => error,
@@ -155,7 +154,11 @@ async fn select(
     let stranded = Vec::from_iter(
         stranded.filter(|set| set.host == *name || set.apps.iter().any(|app| app.as_str() == name)),
     );
-    let is_unknown = sets.is_empty() && stranded.is_empty() && !is_app_or_host;
+    let is_unknown = sets.is_empty() && stranded.is_empty();
+    if is_unknown && is_down_app(name, client).await {
+        let message = format!("app `{name}` is down, and has no standby copy from a failed host");
+        return Err(CliError::user(message).hint("run `muster volume ls` to see all copies"));
+    }
     if is_unknown || plan.sets.iter().flat_map(|set| &set.data).any(|it| it.name == *name) {
         return Err(error.into());
     }
