@@ -207,15 +207,20 @@ impl Fence {
                  files; bring them back, or remove lost ones with `muster host forget --force`"
             }
             (false, false) => {
-                "waiting for contact with more than half of the hosts: one may have taken over its \
-                 volume"
+                "waiting for contact with more than half of the hosts, as one may have taken over its \
+                 volume; bring them back, or remove lost ones with `muster host forget --force`"
             }
         }
     }
 
-    /// Updates the members that can decide on a takeover.
+    /// Updates the members that can decide on a takeover. A new host only counts once it has answered or failed.
+    /// Otherwise, several that join at once would outnumber the hosts in contact.
     fn update_members(&mut self, now: Moment, view: &ClusterView<'_>, membership: &Membership) {
-        let members = membership.members().keys().chain([view.me]).cloned().collect();
+        let others = membership.members().iter().filter(|(host, member)| {
+            let is_known = self.members.is_empty() || self.members.contains(*host);
+            is_known || member.answered.is_some() || member.liveness == Liveness::Dead
+        });
+        let members = others.map(|(host, _)| host).chain([view.me]).cloned().collect();
         if self.members != members {
             let before = std::mem::replace(&mut self.members, members);
             self.former.push((now, before));

@@ -12,6 +12,8 @@ struct Harness {
     membership: Membership,
     fence: Fence,
     is_running: bool,
+    /// The number of voters that the host should report, if it reports any.
+    n_voters: usize,
 }
 
 impl Harness {
@@ -29,7 +31,13 @@ impl Harness {
         for n in 2..=hosts {
             membership.introduce(Moment(0), host(n), facts(n).address);
         }
-        Self { cluster, membership, fence: Fence::new(Moment(0)), is_running: false }
+        Self {
+            cluster,
+            membership,
+            fence: Fence::new(Moment(0)),
+            is_running: false,
+            n_voters: hosts,
+        }
     }
 
     fn answer(&mut self, at: u64, n: usize) {
@@ -45,7 +53,7 @@ impl Harness {
 
     /// Returns what happens to the service at this time, if it may not run.
     fn hold(&mut self, at: u64) -> Option<Held> {
-        let Self { cluster, membership, fence, is_running } = self;
+        let Self { cluster, membership, fence, is_running, n_voters } = self;
         let mut seen = Observation::default();
         let plan = cluster.current();
         if *is_running {
@@ -61,7 +69,7 @@ impl Harness {
             );
             (all[0].hold.map(|hold| hold.state), voters)
         });
-        assert!(voters.is_empty() || voters.len() == membership.members().len() + 1);
+        assert!(voters.is_empty() || voters.len() == *n_voters);
         *is_running = held.is_none();
         held
     }
@@ -124,4 +132,23 @@ fn services_keep_running_if_no_majority_can_take_over() {
     cut_off.is_running = true;
     assert!(cut_off.may_run(5_999));
     assert!(!cut_off.may_run(6_000), "the agent may have been off for a while");
+}
+
+#[test]
+fn services_keep_running_while_the_cluster_doubles() {
+    let mut harness = Harness::new(2, true);
+    for at in (0..=30_000).step_by(1_000) {
+        harness.answer(at, 2);
+        harness.hold(at);
+    }
+    for n in [3, 4] {
+        harness.membership.introduce(Moment(30_100), host(n), facts(n).address);
+    }
+    assert!(harness.may_run(30_200));
+    for n in [3, 4] {
+        harness.answer(30_500, n);
+        harness.n_voters = n;
+        assert!(harness.may_run(30_600));
+    }
+    assert!(!harness.may_run(40_000), "the larger cluster can take over");
 }
