@@ -1,8 +1,8 @@
 //! Keeps services away from data that this host cannot find, and lets a standby copy take over if it stays missing.
 //!
 //! The host is alive, so no timeout on other hosts can tell that it has stopped writing. So the host stops all services
-//! of the group, and then reports the volumes as given up. If the data returns first, the host withdraws the report,
-//! and waits for a takeover that may be under way.
+//! of the group at once, since the copy would lack their writes, and reports the volumes as given up after a grace period.
+//! If the data returns first, the host withdraws the report, and waits for a takeover that may be under way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,14 +35,14 @@ impl MissingData {
         machine: &HostMachine,
         desired: &mut [Desired<'_>],
     ) -> BTreeSet<String> {
-        let due = self.due_groups(now, view);
+        let leaving = self.leaving_groups(now, view);
         let seen = machine.seen();
         let running = seen.containers.iter().chain(&seen.steps).filter(|container| {
             !matches!(container.state, ContainerState::Created | ContainerState::Exited { .. })
         });
         let running = running.map(|container| &container.replica);
         let active = running.chain(machine.all_starting().map(|(replica, _)| replica));
-        let active = Vec::from_iter(active.take_while(|_| !due.is_empty()));
+        let active = Vec::from_iter(active.take_while(|_| !leaving.is_empty()));
         let uses = |item: &Desired<'_>, volume: &String| {
             needs(view, item.assignment).keys().any(|name| is_within(name, volume))
         };
@@ -56,18 +56,20 @@ impl MissingData {
         let is_idle = |group: &&Group| {
             !group.volumes.keys().any(|volume| active.iter().any(|one| may_write(one, volume)))
         };
-        let given_up = due.iter().filter(is_idle).flat_map(|group| group.volumes.keys());
+        let is_due = |group: &&Group| now.since(self.since[group.name()]) >= FAST_TAKEOVER_DELAY;
+        let given_up =
+            leaving.iter().filter(is_due).filter(is_idle).flat_map(|group| group.volumes.keys());
         let given_up: BTreeSet<String> = given_up.cloned().collect();
         let reported = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.given_up);
         let withdrawn = reported.filter(|volume| !given_up.contains(*volume));
         self.withdrawn.extend(withdrawn.map(|volume| (volume.clone(), now + WITHDRAWAL_DELAY)));
         self.withdrawn.retain(|_, until| *until > now);
         for item in desired {
-            let mut leaving = due.iter().flat_map(|group| group.volumes.keys());
+            let mut volumes = leaving.iter().flat_map(|group| group.volumes.keys());
             let reason = if blocker(view, item.assignment).is_some() {
                 "its data is missing"
-            } else if leaving.any(|volume| uses(item, volume)) {
-                "data that is copied with its own is missing; failing over"
+            } else if volumes.any(|volume| uses(item, volume)) {
+                "data that is copied with its own is missing; both fail over unless it is back soon"
             } else if self.withdrawn.keys().any(|volume| uses(item, volume)) {
                 "checking that no other host has taken over its volume"
             } else {
@@ -85,8 +87,8 @@ impl MissingData {
         due.chain(self.withdrawn.values().copied()).filter(|at| *at > now).min()
     }
 
-    /// Returns the groups whose grace period has expired and that have a usable standby copy.
-    fn due_groups(&mut self, now: Moment, view: &ClusterView<'_>) -> Vec<Group> {
+    /// Returns the groups that will fail over unless their data returns in time.
+    fn leaving_groups(&mut self, now: Moment, view: &ClusterView<'_>) -> Vec<Group> {
         let own = view.hosts.get(view.me).filter(|own| !own.facts.missing_data.is_empty());
         let Some(own) = own else {
             self.since.clear();
@@ -100,17 +102,15 @@ impl MissingData {
                 && lacks(view, view.me, group)
                 && awaited.keys().any(|name| group.contains(name))
         });
-        let (before, mut due) = (std::mem::take(&mut self.since), Vec::new());
+        let (before, mut leaving) = (std::mem::take(&mut self.since), Vec::new());
         for (revision, group) in groups {
             let since = before.get(group.name()).copied().unwrap_or(now);
             self.since.insert(group.name().to_owned(), since);
             let source = (view.me, group.last_takeover(view));
-            if now.since(since) >= FAST_TAKEOVER_DELAY
-                && automatic_successor(view, (revision, &group), source).is_some()
-            {
-                due.push(group);
+            if automatic_successor(view, (revision, &group), source).is_some() {
+                leaving.push(group);
             }
         }
-        due
+        leaving
     }
 }
