@@ -4,7 +4,7 @@ use crate::Context;
 use crate::errors::{CliResult, Outcome};
 use crate::ui::printer;
 use crate::ui::show::{self, Column};
-use muster_api::{ImpactKind, Prediction};
+use muster_api::{Impact, ImpactKind, Prediction};
 
 /// Show what would happen if a host failed
 ///
@@ -54,7 +54,7 @@ fn show_impacts(prediction: &Prediction, context: &Context) -> CliResult {
     let mut rows = Vec::new();
     for impact in &prediction.impacts {
         rows.push(vec![
-            format!("{} {}", if impact.severe { "!" } else { " " }, label(impact.kind)),
+            format!("{} {}", if impact.severe { "!" } else { " " }, label(impact)),
             impact.subject.clone(),
             impact.detail.clone(),
         ]);
@@ -73,8 +73,9 @@ fn show_impacts(prediction: &Prediction, context: &Context) -> CliResult {
     Ok(Outcome::Done)
 }
 
-fn label(kind: ImpactKind) -> &'static str {
-    match kind {
+fn label(impact: &Impact) -> &'static str {
+    match impact.kind {
+        ImpactKind::DataLoss if !impact.in_sync.is_empty() => "in sync",
         ImpactKind::DataLoss => "data loss",
         ImpactKind::Wait => "wait",
         ImpactKind::NoRoom => "no room",
