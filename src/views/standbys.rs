@@ -47,14 +47,18 @@ pub fn former_host(view: &ClusterView<'_>, takeover: &Takeover) -> String {
 pub fn stranded(view: &ClusterView<'_>) -> Vec<StrandedSet> {
     let describe = |one: LedGroup<'_>| {
         let from = one.source(view).filter(|from| one.group.has_failed_on(view, from))?;
+        let apps = users(view, &one.group).cloned().collect();
         let volumes = Vec::from_iter(one.group.volumes.into_keys());
-        let uses_it = |app: &&AppName| {
-            last_run(view, app).is_some_and(|last| volumes.iter().any(|name| mounts(last, name)))
-        };
-        let apps = view.state.apps().filter(uses_it).cloned().collect();
         Some(StrandedSet { apps, volumes, host: view.host_name(&from) })
     };
     leaders::of_down_apps(view).into_iter().filter_map(describe).collect()
+}
+
+/// Returns the apps that mount some data of a group, including those that are down.
+pub fn users<'a>(view: &ClusterView<'a>, group: &Group) -> impl Iterator<Item = &'a AppName> {
+    view.state.apps().filter(|app| {
+        last_run(view, app).is_some_and(|last| group.volumes.keys().any(|name| mounts(last, name)))
+    })
 }
 
 /// Returns the data whose takeover is planned, but not complete.

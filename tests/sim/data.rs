@@ -360,7 +360,9 @@ impl Model {
     fn follow_takeovers(&mut self) {
         let World { contents, index, .. } = &self.world;
         for (name, ledger) in self.ledgers.iter_mut().filter(|_| self.setup.is_auto()) {
-            let plans = self.world.cores().flat_map(|core| core.state().plans());
+            // When a partition ends, a plan from the other side can win until a coordinator has merged both.
+            let facts = self.world.cores().flat_map(|core| core.state().facts());
+            let plans = facts.filter_map(|(.., fact)| fact.as_plan());
             let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(*name));
             let Some(new) = takeovers.find(|takeover| takeover.number > ledger.n_takeovers) else {
                 continue;
@@ -740,4 +742,15 @@ pub(crate) fn fail_over_without_the_leader() {
     let steps = [(0, Action::Down(App::Shop), 0), (0, Action::PowerOffOwner, 40_000)];
     let accepted = run(Setup { hosts: Hosts::Witness, shared: Shared::Folder }, 1, &steps, true);
     assert_eq!(accepted, ["Down", "PowerOffOwner", "Takeover"]);
+}
+
+/// Unplugs the disk of a folder that the database does not mount. Its writes would not survive the failover.
+pub(crate) fn stop_the_set_of_a_missing_folder() {
+    let setup = Setup { hosts: Hosts::Auto(3), shared: Shared::FolderOfOtherService };
+    let mut model = Model::launch(setup, 1, true);
+    let owner = model.owner().expect("the app runs");
+    model.take((0, Action::LoseDisk, 5_000)).expect("the disk has no standby copy");
+    assert!(!model.world.is_mounted(owner, VOLUME), "the database keeps writing");
+    model.take((0, Action::Heal, 10_000));
+    assert!(model.world.is_mounted(owner, VOLUME), "the database has not resumed");
 }

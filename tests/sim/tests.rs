@@ -425,6 +425,16 @@ fn forced_removal_fails_over_apps_that_are_down() {
 }
 
 #[test]
+fn up_right_after_a_forced_removal_passes_over_old_files() {
+    data::forced_removal::up_waits_for_the_takeover_of_another_app();
+}
+
+#[test]
+fn missing_folder_stops_all_writers_of_its_set_at_once() {
+    data::stop_the_set_of_a_missing_folder();
+}
+
+#[test]
 fn second_copy_takes_over_on_request_if_the_first_one_fails() {
     data::lost_copy::other_copy_takes_over_on_request();
 }

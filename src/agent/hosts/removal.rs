@@ -14,9 +14,7 @@ use crate::rpc::client::{RPC_TIMEOUT, live_members};
 use crate::rpc::peer_call::PeerCall;
 use crate::volumes::shares;
 use crate::volumes::standby::failovers_from;
-use muster_api::{
-    Action, ApiError, Change, Liveness, PromoteVolume, Removal, RemoveRequest, VolumePromoted,
-};
+use muster_api::{Action, ApiError, Change, Liveness, Removal, RemoveRequest, VolumePromoted};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
@@ -54,9 +52,7 @@ impl Cluster {
         }
         let id = removal.id.clone();
         self.core.query(move |core| shares::check_forced_removal(&core.view(), &id)).await??;
-        for VolumePromoted { volume, host, .. } in failovers {
-            self.handle_promote(PromoteVolume { volume, host: Some(host), dry_run: false }).await?;
-        }
+        self.fail_over_all(failovers).await?;
         let id = removal.id.clone();
         (removal.stored, removal.alive) = self.revoke_key(id.clone()).await?;
         removal.removed = true;

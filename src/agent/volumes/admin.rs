@@ -21,6 +21,7 @@ use muster_api::{
 };
 use muster_logic::core::Core;
 use muster_logic::volumes::aside::SetAsideVolume;
+use muster_logic::volumes::handover::owner_after_takeover;
 use muster_logic::volumes::protection::EXTERNAL_OWNER;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};
 use muster_logic::volumes::{folder_of_volume, moves};
@@ -369,7 +370,8 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, (String, bool)> {
         }
         let host = copy.volumes.first().and_then(|volume| {
             let pinned = view.plans.values().find_map(|plan| plan.pins.get(volume));
-            pinned.filter(|host| view.has_volume(host, volume))
+            let owner = owner_after_takeover(&view, volume).or(pinned);
+            owner.filter(|host| view.has_volume(host, volume))
         });
         if let Some(host) = host.filter(|host| **host != copy.from && *host != view.me) {
             text = format!("{text}; unusable until it is updated from `{}`", view.host_name(host));

@@ -3,7 +3,7 @@
 //!
 //! Services that share data are placed together. For each volume and path, the first matching rule applies:
 //!
-//! 1. A volume that moves to another host is used there.
+//! 1. A volume that moves or fails over to another host is used there.
 //! 2. Files of the operating system exist on every host.
 //! 3. A path that is only read, or is in the project folder and was not written to since the last `up`, is used from
 //!    the host where `up` is run, if it has content there. This does not apply once muster copies or has moved it.
@@ -37,7 +37,7 @@ pub use self::replicas::{OwnData, own_data_of};
 use super::groups::groups;
 pub use crate::deprecated::locate::*;
 use crate::view::ClusterView;
-use crate::volumes::handover::{awaits_takeover, moved_to};
+use crate::volumes::handover::{awaits_takeover, moved_to, owner_after_takeover};
 use crate::volumes::{last_run, mounted, moves};
 use muster_model::{
     AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource, Placement,
@@ -342,6 +342,12 @@ pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<St
             if let Some(host) = running.get(&(revision.id(), unit.name)) {
                 last.extend(unit.data.into_iter().map(|data| (data.name, (*host).clone())));
             }
+        }
+    }
+    for (name, host) in last.iter_mut().filter(|(_, host)| state.is_removed(host)) {
+        // Another app may have failed the data over, and the handover is gone with the host.
+        if let Some(owner) = owner_after_takeover(view, name) {
+            host.clone_from(owner);
         }
     }
     last.retain(|_, host| !state.is_removed(host));

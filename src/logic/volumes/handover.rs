@@ -169,6 +169,16 @@ pub fn awaits_takeover<'a>(
     found.filter(|_| !view.state.is_removed(host)).map(|(plan, _)| &plan.app)
 }
 
+/// Returns the host that has a volume, or is about to have it, according to the last takeover of any app.
+pub fn owner_after_takeover<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a HostId> {
+    let all = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
+    let last = all.max_by_key(|it| (it.number, &it.host)).filter(|it| !it.moved)?;
+    let is_there = view.has_volume(&last.host, volume)
+        || awaits_takeover(view, volume, &last.host).is_some()
+        || is_list_stale(view, &last.host);
+    (is_there && recipient(view, volume, &last.host).is_none()).then_some(&last.host)
+}
+
 /// Returns true if the new host of a volume has carried out a takeover.
 pub fn is_taken_over(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
     has_acted_on(view, volume, &takeover.host, takeover)

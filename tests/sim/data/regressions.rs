@@ -858,4 +858,10 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
         11_001_290,
         &[(1, LoseDisk, 0), (1, Update(Shop, false), 20_000), (0, Up(Shop, 2), 0)],
     ),
+    (
+        "end of a partition at the moment of a takeover",
+        (Hosts::Auto(5), Shared::FolderOfOtherService),
+        11_002_176,
+        &[(3, Isolate(4), 200), (1, LoseDisk, 200), (4, Isolate(3), 20_000)],
+    ),
 ];

@@ -14,17 +14,21 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::work::is_superseded;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
 use muster_logic::volumes::uses::other_user;
 use muster_logic::volumes::witness::{ID_LABEL, label};
 use muster_model::{AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, WallSeconds};
 use muster_views::format_age;
 use muster_views::hosts::unknown_host_hint;
+use muster_views::standbys::{failing_over, users};
 use muster_views::sync::outcomes::promised;
 
 /// Maximum time until the coordinator has planned the change.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Polling interval while waiting for the plan.
+/// Maximum wait until copies have been verified and installed. Clients give up after two minutes.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Polling interval while waiting for either.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -53,6 +57,28 @@ impl Cluster {
         // The next request to this agent has to see the takeover.
         self.await_takeover_plan(&app, &volume, &host).await?;
         Ok(found)
+    }
+
+    /// Carries out previewed failovers, and waits until their copies have become the data.
+    pub(crate) async fn fail_over_all(&self, all: Vec<VolumePromoted>) -> Result<(), ApiError> {
+        for VolumePromoted { volume, host, .. } in all.iter().cloned() {
+            self.handle_promote(PromoteVolume { volume, host: Some(host), dry_run: false }).await?;
+        }
+        let deadline = Instant::now() + INSTALL_TIMEOUT;
+        loop {
+            let pending = self.core.query(|core| failing_over(&core.view())).await?;
+            let is_pending =
+                |one: &&VolumePromoted| one.volumes.iter().any(|it| pending.contains(it));
+            let Some(VolumePromoted { volume, host, .. }) = all.iter().find(is_pending) else {
+                return Ok(());
+            };
+            if Instant::now() > deadline {
+                let message = format!("`{volume}` is still failing over to host `{host}`");
+                return Err(ApiError::cluster(message)
+                    .hint("try again once `muster doctor` no longer lists that failover"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
@@ -185,7 +211,10 @@ fn prepare(
         age_seconds: now.0.saturating_sub(at.0),
         size: *size,
         in_sync: promised(view, group, (host, copy)),
-        other_apps: group.followers(view).map(|other| other.app.clone()).collect(),
+        other_apps: match plan.intent {
+            Intent::Run => group.followers(view).map(|other| other.app.clone()).collect(),
+            _ => users(view, group).filter(|app| **app != group.app).cloned().collect(),
+        },
         damaged: copy.is_damaged(),
     };
     Ok((promoted, host.clone()))
@@ -264,10 +293,9 @@ pub(crate) fn advice(
         }
         let is_lost =
             |from: &&HostId| view.liveness(from) == Liveness::Dead && !view.state.is_removed(from);
-        let number = view.plans.get(&revision.app).map(|plan| group.number(&plan.takeovers));
         let copy = from.filter(is_lost).and_then(|from| {
-            let source = (from, number.unwrap_or_default());
-            manual_successor(view, (revision, &group), source, None)
+            // Another app may have failed the data over while this one was down.
+            manual_successor(view, (revision, &group), (from, group.last_takeover(view)), None)
         });
         if let Some((host, copy)) = copy {
             let message = describe(view, name, host, copy, now);
@@ -285,12 +313,15 @@ fn orphaned_copy_warning(
     group: &Group,
     now: WallSeconds,
 ) -> Option<Advice> {
-    let copies = view.hosts.keys().filter_map(|host| Some((*host, group.copy_on(view, host)?)));
-    let number = group.last_takeover(view);
-    let orphaned =
-        copies.filter(|(_, copy)| view.state.is_removed(&copy.from) && copy.number >= number);
-    let (host, copy) = orphaned.max_by_key(|(_, copy)| copy.at)?;
-    let copy = describe(view, group.name(), host, copy, now);
+    let copies =
+        view.state.standbys().flat_map(|(host, own)| own.copies.values().map(move |it| (host, it)));
+    let orphaned = copies
+        .filter(|(_, copy)| view.state.is_removed(&copy.from) && !is_superseded(view, copy))
+        .filter_map(|(host, copy)| {
+            Some((host, copy, group.volumes.keys().find(|name| copy.volumes.contains(*name))?))
+        });
+    let (host, copy, name) = orphaned.max_by_key(|(_, copy, _)| copy.at)?;
+    let copy = describe(view, name, host, copy, now);
     let hint = "it becomes a local copy for 7 days; find it with `muster volume ls`, and put it back with \
                 `muster volume recover`";
     Some(Advice {

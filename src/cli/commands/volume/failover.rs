@@ -102,9 +102,12 @@ pub(super) async fn fail_over(
         }
     }
     print_json(&promoted)?;
-    for VolumePromoted { app, host, .. } in &promoted {
-        let subject =
-            if is_list { format!("the data of `{app}`") } else { "the volume".to_owned() };
+    for VolumePromoted { app, other_apps, host, .. } in &promoted {
+        let apps = [app].into_iter().chain(other_apps);
+        let subject = match is_list {
+            true => format!("the data of {}", show::quoted_list(apps)),
+            false => "the volume".to_owned(),
+        };
         context.printer.say(&format!("{subject} is failing over to host `{host}`"));
     }
     for one in &promoted {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{LocateError, LocateInput, Note, PlacementUnit, key};
 use crate::placement::schedule;
 use crate::view::HostView;
+use crate::volumes::handover::owner_after_takeover;
 use muster_model::{
     Availability, DataCopy, DataOrigin, HostId, Liveness, LocalData, ServiceName, is_within,
 };
@@ -175,6 +176,12 @@ impl<'a> Finder<'a> {
         }
         let filled: Copies<'_> =
             copies.iter().filter(|(_, copy)| !copy.empty).map(|(a, b)| (*a, *b)).collect();
+        // The host may have answered before its standby copy became the data.
+        let is_managed = self.input.revision.data_spec(&data.name).is_some();
+        let owner = owner_after_takeover(view, &data.name).filter(|_| is_managed);
+        if let Some(owner) = owner.filter(|owner| !filled.contains_key(*owner)) {
+            return CurrentCopy::Equal([owner.clone()].into());
+        }
         let print = |host: &HostId| filled.get(host).and_then(|copy| copy.fingerprint.as_ref());
         let same = |one: &HostId, other: &HostId| {
             one == other || print(one).is_some() && print(one) == print(other)

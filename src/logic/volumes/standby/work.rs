@@ -321,7 +321,7 @@ fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
 }
 
 /// Returns true if all volumes of a copy have been taken over since it was made, by a host that is still a member.
-pub(super) fn is_superseded(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
+pub fn is_superseded(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
     let has_continued = |volume| {
         view.plans
             .values()

@@ -19,12 +19,19 @@ pub(super) fn takeover_events(
 ) -> Option<Vec<EventDraft>> {
     let others = running(view).filter(|other| other.app != *planner && mounts(other, volume));
     let apps = [planner].into_iter().chain(others.map(|other| &other.app));
-    apps.map(|app| event(view, app, taken_over)).collect()
+    let describe = |app: &AppName| {
+        let subject = match app == planner {
+            true => format!("volume `{volume}`"),
+            false => format!("volume `{volume}` of app `{app}`"),
+        };
+        event(view, (app, &subject), taken_over)
+    };
+    apps.map(describe).collect()
 }
 
 fn event(
     view: &ClusterView<'_>,
-    app: &AppName,
+    (app, subject): (&AppName, &str),
     (volume, takeover): (&String, &Takeover),
 ) -> Option<EventDraft> {
     let outcomes = Outcomes::of(view, app, [(volume, takeover)]).only(app);
@@ -39,10 +46,10 @@ fn event(
     };
     let message = match outcomes.describe(seconds) {
         Some(losses) => {
-            format!("volume `{volume}` failed over to `{host}`, because {cause}: {losses}")
+            format!("{subject} failed over to `{host}`, because {cause}: {losses}")
         }
         None => format!(
-            "volume `{volume}` failed over to `{host}` with a copy that is {} old, because {cause}",
+            "{subject} failed over to `{host}` with a copy that is {} old, because {cause}",
             format_age(seconds)
         ),
     };

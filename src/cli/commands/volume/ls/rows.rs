@@ -75,6 +75,8 @@ struct StandbyCopy<'v> {
     host: &'v str,
     view: &'v VolumeView,
     from: &'v str,
+    /// The host that has the data now: `from`, unless the data has moved or failed over since.
+    owner: &'v str,
     age: &'v str,
     /// The Docker names and paths of the data in it.
     data: Vec<String>,
@@ -101,7 +103,7 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
     }
     add_unlisted(&mut items, &copies, sources);
     let is_copied =
-        |item: &HostVolume| copies.iter().any(|it| it.from == item.host && it.has(item));
+        |item: &HostVolume| copies.iter().any(|it| it.owner == item.host && it.has(item));
     let (data, others): (Vec<_>, Vec<_>) =
         items.iter().partition(|item| item.is_in_use() || is_copied(item));
     let mut shown_in_sync = BTreeSet::new();
@@ -150,11 +152,12 @@ fn add_unlisted(items: &mut Vec<HostVolume>, copies: &[StandbyCopy<'_>], sources
             view: VolumeView { volume, apps, ..VolumeView::default() },
         }
     };
-    for copy in copies.iter().filter(|it| sources.all.hosts.iter().all(|one| one.host != it.from)) {
+    for copy in copies.iter().filter(|it| sources.all.hosts.iter().all(|one| one.host != it.owner))
+    {
         for name in &copy.data {
-            let is_current = |item: &HostVolume| item.is_in_use() || item.host == copy.from;
+            let is_current = |item: &HostVolume| item.is_in_use() || item.host == copy.owner;
             if !items.iter().any(|item| item.name() == name && is_current(item)) {
-                items.push(item(name, copy.from, None));
+                items.push(item(name, copy.owner, None));
             }
         }
     }
@@ -307,7 +310,9 @@ impl<'v> StandbyCopy<'v> {
             Some(list) => list.trim_end_matches('`').split("`, `").map(str::to_owned).collect(),
             None => Vec::from_iter(original_of(&view.volume.name)),
         };
-        Some(Self { host, view, from, age, data })
+        let owner = rest.split_once("until it is updated from `");
+        let owner = owner.map_or(from, |(_, owner)| owner.trim_end_matches('`'));
+        Some(Self { host, view, from, owner, age, data })
     }
 
     fn has(&self, item: &HostVolume) -> bool {
