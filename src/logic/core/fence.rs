@@ -56,6 +56,8 @@ const FAST: Timeouts = Timeouts {
 };
 /// How long there must be contact before services write again, so that a takeover would be known.
 const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
+/// How long a new member may stay silent before it counts. Well below the time in which an isolated host must stop.
+const NEW_MEMBER_GRACE: Duration = Duration::from_secs(5);
 /// How long former members still count, as other hosts may not know of the change.
 const FORMER_MEMBER_TTL: Duration = Duration::from_secs(30);
 /// Interval between checks while services are stopped.
@@ -213,12 +215,12 @@ impl Fence {
         }
     }
 
-    /// Updates the members that can decide on a takeover. A new host only counts once it has answered or failed.
+    /// Updates the members that can decide on a takeover. A new host only counts once it has had time to answer.
     /// Otherwise, several that join at once would outnumber the hosts in contact.
     fn update_members(&mut self, now: Moment, view: &ClusterView<'_>, membership: &Membership) {
         let others = membership.members().iter().filter(|(host, member)| {
             let is_known = self.members.is_empty() || self.members.contains(*host);
-            is_known || member.answered.is_some() || member.liveness == Liveness::Dead
+            is_known || member.answered.is_some() || now.since(member.since) >= NEW_MEMBER_GRACE
         });
         let members = others.map(|(host, _)| host).chain([view.me]).cloned().collect();
         if self.members != members {
