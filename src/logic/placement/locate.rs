@@ -109,6 +109,7 @@ pub fn locate(input: LocateInput<'_>) -> Located {
         units,
         last_used: last_locations(input.view, input.revision),
         moved: moved_folders(input.view),
+        failed_over: failed_over(input.view, input.revision),
     };
     located.shared = finder.shared().collect();
     // A share of only one host draws the other data of its services there, like a local path.
@@ -307,6 +308,13 @@ fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap
         }
     }
     last
+}
+
+fn failed_over(view: &ClusterView<'_>, revision: &Revision) -> BTreeMap<String, HostId> {
+    let names = revision.data_specs().map(|(_, spec)| &spec.name);
+    names
+        .filter_map(|name| Some((name.clone(), owner_after_takeover(view, name)?.clone())))
+        .collect()
 }
 
 fn moved_folders(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{LocateError, LocateInput, Note, PlacementUnit, key};
 use crate::placement::schedule;
 use crate::view::HostView;
-use crate::volumes::handover::owner_after_takeover;
 use muster_model::{
     Availability, DataCopy, DataOrigin, HostId, Liveness, LocalData, ServiceName, is_within,
 };
@@ -23,6 +22,8 @@ pub(super) struct Finder<'a> {
     pub(super) last_used: BTreeMap<String, HostId>,
     /// The current host of each moved folder. Unlike `last_used`, this survives `down -v`.
     pub(super) moved: BTreeMap<String, HostId>,
+    /// The host to which each volume and folder has failed over, whichever app has planned that.
+    pub(super) failed_over: BTreeMap<String, HostId>,
 }
 
 impl<'a> Finder<'a> {
@@ -177,8 +178,7 @@ impl<'a> Finder<'a> {
         let filled: Copies<'_> =
             copies.iter().filter(|(_, copy)| !copy.empty).map(|(a, b)| (*a, *b)).collect();
         // The host may have answered before its standby copy became the data.
-        let is_managed = self.input.revision.data_spec(&data.name).is_some();
-        let owner = owner_after_takeover(view, &data.name).filter(|_| is_managed);
+        let owner = self.failed_over.get(&data.name);
         if let Some(owner) = owner.filter(|owner| !filled.contains_key(*owner)) {
             return CurrentCopy::Equal([owner.clone()].into());
         }
