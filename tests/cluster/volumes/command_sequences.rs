@@ -314,3 +314,17 @@ fn data_of_an_app_that_is_down_fails_over_on_request() {
         assert_eq!(app.log(), *name);
     }
 }
+
+#[test]
+fn up_warns_of_old_files_once_the_current_ones_are_given_up() {
+    let cluster = Cluster::with_images(2, &["busybox:1"]);
+    let shop = App::new(&cluster, "shop", SHOP);
+    shop.run("up --no-monitor").success();
+    for host in ["h1", "h2"] {
+        shop.move_to(host);
+    }
+    shop.run("down").success();
+    cluster.control(&["kill", "h2"]);
+    shop.run("host forget --yes --force h2").assert_exit(0, "older or different data");
+    shop.run("up --no-monitor").assert_exit(0, "`shop_data` on `h1` may be out of date");
+}

@@ -13,6 +13,7 @@ use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
+use muster_logic::volumes::snapshots::sources::mounts;
 use muster_logic::volumes::standby::leaders::{self, LedGroup};
 use muster_logic::volumes::standby::work::is_superseded;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
@@ -266,7 +267,7 @@ pub(crate) fn advice(
     now: WallSeconds,
 ) -> Vec<Advice> {
     let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
-    let mut all = Vec::new();
+    let mut all = Vec::from_iter(old_files_warning(view, revision));
     for group in groups(revision) {
         let name = group.name();
         let from = pins.and_then(|pins| group.host(pins));
@@ -305,6 +306,24 @@ pub(crate) fn advice(
         all.extend(orphaned_copy_warning(view, &group, now));
     }
     all
+}
+
+/// Returns a warning if data was last used on a removed host, and another host has files of the same name.
+fn old_files_warning(view: &ClusterView<'_>, revision: &SealedRevision) -> Option<Advice> {
+    let pins = &view.plans.get(&revision.app)?.pins;
+    let is_in_use = |name: &String| {
+        let mut hosts = view.plans.values().filter_map(|plan| plan.pins.get(name));
+        hosts.any(|host| !view.state.is_removed(host))
+    };
+    let lost = pins.keys().filter(|name| mounts(revision, name) && !is_in_use(name));
+    let found = lost.filter_map(|name| {
+        Some(format!("`{name}` on `{}`", view.host_name(view.volume_host(name)?)))
+    });
+    let names = Some(Vec::from_iter(found).join(", ")).filter(|names| !names.is_empty())?;
+    Some(Advice {
+        message: format!("the current data was on a removed host, so {names} may be out of date"),
+        hint: Some(format!("if you have a newer backup, run `muster restore {}`", revision.app)),
+    })
 }
 
 /// Returns a warning if the services will start without a standby copy whose source was removed.

@@ -112,6 +112,9 @@ pub(super) async fn fail_over(
     }
     for one in &promoted {
         for app in [&one.app].into_iter().chain(&one.other_apps) {
+            if is_down_app(app.as_str(), &context.client()).await {
+                continue;
+            }
             if *app != one.app {
                 args.wait.announce_other_app(app, context);
             }
