@@ -233,7 +233,10 @@ fn copy_that_cannot_take_over_survives_the_removal_of_its_source() {
     shop.run("volume prune -y").success();
     shop.switch_off_h2();
     shop.run("down --detach").success();
+    // Nothing fails over to a drained host.
+    shop.run("host drain --detach h1").success();
     shop.run("host forget --yes --force h2").assert_exit(0, "becomes a local copy");
+    shop.run("host activate --detach h1").success();
     shop.run("up --no-monitor").assert_exit(0, "from a removed host");
     let copy = shop.await_volume("h1", "standby copy from a lost host");
     shop.await_volume("h1", "shop data h1");
