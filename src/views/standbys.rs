@@ -16,7 +16,7 @@ use muster_logic::volumes::shares::{
 };
 use muster_logic::volumes::snapshots::sources::mounts;
 use muster_logic::volumes::standby::damage::PendingSet;
-use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
 use muster_logic::volumes::standby::{Group, automatic_successor, groups, manual_successor};
@@ -43,19 +43,19 @@ pub fn former_host(view: &ClusterView<'_>, takeover: &Takeover) -> String {
     }
 }
 
-/// Returns the data of apps that are down whose host or disk has failed.
+/// Returns the data sets of down apps on a failed host or disk.
 pub fn stranded(view: &ClusterView<'_>) -> Vec<StrandedSet> {
-    let describe = |one: LedGroup<'_>| {
+    let describe = |one: AppGroup<'_>| {
         let from = one.source(view).filter(|from| one.group.has_failed_on(view, from))?;
-        let apps = users(view, &one.group).cloned().collect();
+        let apps = apps_using(view, &one.group).cloned().collect();
         let volumes = Vec::from_iter(one.group.volumes.into_keys());
         Some(StrandedSet { apps, volumes, host: view.host_name(&from) })
     };
-    leaders::of_down_apps(view).into_iter().filter_map(describe).collect()
+    leaders::down_app_groups(view).into_iter().filter_map(describe).collect()
 }
 
 /// Returns the apps that mount some data of a group, including those that are down.
-pub fn users<'a>(view: &ClusterView<'a>, group: &Group) -> impl Iterator<Item = &'a AppName> {
+pub fn apps_using<'a>(view: &ClusterView<'a>, group: &Group) -> impl Iterator<Item = &'a AppName> {
     view.state.apps().filter(|app| {
         last_run(view, app).is_some_and(|last| group.volumes.keys().any(|name| mounts(last, name)))
     })

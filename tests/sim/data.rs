@@ -187,8 +187,8 @@ type Step = (usize, Action, u64);
 struct Ledger {
     /// Writes that must not be lost.
     confirmed: Writes,
-    /// The last write in a standby copy whose source was removed, or on a host that has missed `down -v`. It must stay
-    /// on some disk.
+    /// A write that must stay on some disk, although the app need not see it: the last one in an orphaned standby copy,
+    /// or on a host that missed `down -v`.
     rescued: Option<u32>,
     /// Whether a command is deleting the data.
     is_deleting: bool,

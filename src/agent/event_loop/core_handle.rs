@@ -121,6 +121,27 @@ impl CoreHandle {
         })
     }
 
+    /// Repeats a check until it passes.
+    ///
+    /// # Errors
+    ///
+    /// The last error of the check once `timeout` has expired, or if the agent is stopping.
+    pub(crate) async fn poll(
+        &self,
+        timeout: Duration,
+        check: impl Fn(&Core) -> Result<(), ApiError> + Clone + Send + 'static,
+    ) -> Result<(), ApiError> {
+        const INTERVAL: Duration = Duration::from_millis(100);
+        let deadline = Instant::now() + timeout;
+        loop {
+            let result = self.query(check.clone()).await?;
+            if result.is_ok() || Instant::now() > deadline {
+                return result;
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
     /// Like [`Self::query`], but reads a copy of the core on another thread. For work whose duration depends on a
     /// request, such as a preview: the core keeps processing events in the meantime.
     ///

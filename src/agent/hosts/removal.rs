@@ -60,8 +60,8 @@ impl Cluster {
         Ok(removal)
     }
 
-    /// Waits until a host with standby copies either answers or counts as dead. Nothing fails over from a host that has
-    /// only just failed.
+    /// Waits until a host with standby copies either responds or is declared dead, because only a dead host's
+    /// data fails over.
     async fn await_liveness(&self, wanted: &str) -> Result<(), ApiError> {
         let deadline = Instant::now() + LIVENESS_TIMEOUT;
         loop {

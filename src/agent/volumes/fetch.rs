@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use muster_sync::{Pass, Progress};
-use tokio::time::Instant;
 
 use super::LOCK_TIMEOUT;
 use super::local_host::LocalHost;
@@ -36,8 +35,6 @@ use muster_storage::{blocking, find, space_of, write_failure};
 
 /// Maximum wait for the end of an earlier move of the same volume.
 const EARLIER_MOVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Polling interval during that wait.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Agent {
     /// Copies a volume to this host.
@@ -158,20 +155,17 @@ impl Agent {
     }
 }
 
-/// Waits briefly for an earlier move of a volume to end. The news of its end may be on its way.
+/// Waits briefly for an earlier move of a volume to finish, since gossip may lag behind it.
 async fn await_earlier_move(cluster: &Cluster, volume: &str) -> Result<(), ApiError> {
-    let deadline = Instant::now() + EARLIER_MOVE_TIMEOUT;
-    loop {
-        let name = volume.to_owned();
-        if !cluster.core.query(move |core| has_unfinished_move(&core.view(), &name)).await? {
+    let name = volume.to_owned();
+    let check = move |core: &Core| {
+        if !has_unfinished_move(&core.view(), &name) {
             return Ok(());
         }
-        if Instant::now() > deadline {
-            let message = format!("an earlier move of `{volume}` is not over yet");
-            return Err(ApiError::user(message).hint("try again in a moment"));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        let message = format!("an earlier move of `{name}` is not over yet");
+        Err(ApiError::user(message).hint("try again in a moment"))
+    };
+    cluster.core.poll(EARLIER_MOVE_TIMEOUT, check).await
 }
 
 /// Refuses a move before anything is copied if its order would be refused.

@@ -89,8 +89,8 @@ impl WaitArgs {
         Ok(())
     }
 
-    /// Waits, unless detached, until the standby copies have become the data. Apps that are down or stopped have no
-    /// replica that would show it.
+    /// Waits, unless detached, until the standby copies are installed. A down or stopped app has no replica to
+    /// wait for.
     ///
     /// # Errors
     ///

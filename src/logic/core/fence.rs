@@ -230,8 +230,8 @@ impl Fence {
         let members = &self.members;
         self.former.retain(|(until, former)| {
             let others = former.intersection(members).count() > 1;
-            let is_known =
-                now.since(*until) >= FORMER_MEMBER_TTL && has_informed(now, membership, former);
+            let is_known = now.since(*until) >= FORMER_MEMBER_TTL
+                && can_drop_member_set(now, membership, former);
             former.len() >= MEMBERS_MIN && others && !is_known
         });
     }
@@ -331,9 +331,9 @@ impl Fence {
     }
 }
 
-/// Returns true if too few hosts can still rely on a former set of members: this host reaches most of the set, or all of
-/// it that has not been removed.
-fn has_informed(now: Moment, membership: &Membership, former: &BTreeSet<HostId>) -> bool {
+/// Returns true if a former member set can no longer form a quorum without this host, which reaches either a majority
+/// of that set or all of its remaining members.
+fn can_drop_member_set(now: Moment, membership: &Membership, former: &BTreeSet<HostId>) -> bool {
     let is_recent = |last: Option<Moment>| last.is_some_and(|it| now.since(it) < SLOW.contact);
     let mut remaining = former.iter().filter_map(|host| membership.members().get(host));
     is_recent(membership.last_majority(former)) || remaining.all(|one| is_recent(one.answered))

@@ -14,7 +14,7 @@ enum Arrival {
     OnTime,
     /// While this host was catching up, or from a host out of contact. The volumes are set aside.
     Late,
-    /// Late, and after a command on this side of a partition that its author did not know of. The volumes stay.
+    /// Late, and in conflict with a change made on this side of a partition. The volumes stay in place.
     Concurrent,
 }
 
@@ -75,7 +75,7 @@ impl LateRemovals {
         self.seen.get(app).is_some_and(|(_, arrival)| *arrival != Arrival::OnTime)
     }
 
-    /// Returns the volumes whose app was changed concurrently with its removal.
+    /// Returns the volumes of apps whose removal conflicts with a concurrent change.
     pub(super) fn contested(&self, volumes: &[(String, AppName)]) -> impl Iterator<Item = String> {
         let is_concurrent =
             |app: &AppName| matches!(self.seen.get(app), Some((_, Arrival::Concurrent)));

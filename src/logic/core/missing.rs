@@ -36,13 +36,14 @@ impl MissingData {
         desired: &mut [Desired<'_>],
     ) -> BTreeSet<String> {
         let leaving = self.leaving_groups(now, view);
-        let seen = machine.seen();
-        let running = seen.containers.iter().chain(&seen.steps).filter(|container| {
-            !matches!(container.state, ContainerState::Created | ContainerState::Exited { .. })
-        });
-        let running = running.map(|container| &container.replica);
-        let active = running.chain(machine.all_starting().map(|(replica, _)| replica));
-        let active = Vec::from_iter(active.take_while(|_| !leaving.is_empty()));
+        let active = || {
+            let seen = machine.seen();
+            let running = seen.containers.iter().chain(&seen.steps).filter(|container| {
+                !matches!(container.state, ContainerState::Created | ContainerState::Exited { .. })
+            });
+            let starting = machine.all_starting().map(|(replica, _)| replica);
+            running.map(|container| &container.replica).chain(starting)
+        };
         let uses = |item: &Desired<'_>, volume: &String| {
             needs(view, item.assignment).keys().any(|name| is_within(name, volume))
         };
@@ -54,7 +55,7 @@ impl MissingData {
             }
         };
         let is_idle = |group: &&Group| {
-            !group.volumes.keys().any(|volume| active.iter().any(|one| may_write(one, volume)))
+            !group.volumes.keys().any(|volume| active().any(|one| may_write(one, volume)))
         };
         let is_due = |group: &&Group| now.since(self.since[group.name()]) >= FAST_TAKEOVER_DELAY;
         let given_up =

@@ -353,7 +353,7 @@ pub(crate) fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<St
         }
     }
     for (name, host) in last.iter_mut().filter(|(_, host)| state.is_removed(host)) {
-        // Another app may have failed the data over, and the handover is gone with the host.
+        // The host's handover record was deleted with it, but another app's plan may have the takeover.
         if let Some(owner) = owner_after_takeover(view, name) {
             host.clone_from(owner);
         }

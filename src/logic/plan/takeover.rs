@@ -17,7 +17,7 @@ use crate::volumes::missing::has_given_up;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
 use crate::volumes::shares::{fails_over, time_until_fenced};
-use crate::volumes::standby::leaders::{self, LedGroup};
+use crate::volumes::standby::leaders::{self, AppGroup};
 use crate::volumes::standby::{
     Group, automatic_successor, awaits_verification, groups, manual_successor, sync,
 };
@@ -81,7 +81,7 @@ impl<'a> Planner<'a> {
                 self.fail_over(&group, takeover);
                 continue;
             }
-            self.choose_copy((self.revision, &group), from);
+            self.plan_takeover((self.revision, &group), from);
         }
     }
 
@@ -90,11 +90,11 @@ impl<'a> Planner<'a> {
         if self.view.promoted.is_none_or(BTreeMap::is_empty) {
             return;
         }
-        for LedGroup { revision, group, .. } in leaders::of_down_apps(self.view) {
+        for AppGroup { revision, group, .. } in leaders::down_app_groups(self.view) {
             let is_requested = revision.app == *self.app && self.requested_host(&group).is_some();
             let from = group.source(self.view, &self.pins).filter(|_| is_requested);
             if let Some(from) = from.filter(|from| group.has_failed_on(self.view, from)) {
-                self.choose_copy((revision, &group), from);
+                self.plan_takeover((revision, &group), from);
             }
         }
     }
@@ -108,7 +108,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Fails a group over from a failed host, if a user has asked for that or it is due.
-    fn choose_copy(&mut self, subject @ (_, group): (&Revision, &Group), from: HostId) {
+    fn plan_takeover(&mut self, subject @ (_, group): (&Revision, &Group), from: HostId) {
         let requested = self.requested_host(group);
         let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
         let source = (&from, number);

@@ -167,8 +167,8 @@ pub fn next_revision(
     Ok(Some(requested))
 }
 
-/// Returns true if the author of `down -v` did not know a revision. Returns false if the revision is older than all that
-/// the removal lists.
+/// Returns true if `down -v` was issued without knowledge of a revision. Revisions older than the removal's list of
+/// parents do not count.
 pub(crate) fn is_concurrent(removal: &Revision, sequence: u64, id: &RevisionId) -> bool {
     let distance = removal.sequence.saturating_sub(sequence);
     distance <= removal.parents.len() as u64 && !removal.parents.contains(id)

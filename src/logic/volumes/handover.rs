@@ -38,7 +38,7 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
         let has_passed = || {
             recorded_recipient(view, volume, at).is_some()
                 && (lost_to(view, volume, from).is_some()
-                    || records::has_ended(view, volume, from, at))
+                    || records::is_move_over(view, volume, from, at))
         };
         let is_partial =
             view.has_volume(at, &incoming(volume)) || records::is_receiving(view, volume, at);
@@ -169,7 +169,7 @@ pub fn awaits_takeover<'a>(
     found.filter(|_| !view.state.is_removed(host)).map(|(plan, _)| &plan.app)
 }
 
-/// Returns the host that has a volume, or is about to have it, according to the last takeover of any app.
+/// Returns the current or pending owner of a volume, based on the latest takeover in any app's plan.
 pub fn owner_after_takeover<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a HostId> {
     let all = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
     let last = all.max_by_key(|it| (it.number, &it.host)).filter(|it| !it.moved)?;

@@ -10,7 +10,7 @@ use muster_logic::core::{Core, Event};
 use muster_logic::placement::locate::{LocateInput, Note, sharing};
 use muster_logic::testing::bind;
 use muster_logic::volumes::admission::{self, Admitted, admit};
-use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::manual_successor;
 use muster_logic::volumes::uses::{
     VolumeUsers, current_on, is_current_here, local_uses, other_user,
@@ -366,7 +366,7 @@ impl Model {
     /// Asks the coordinator to promote the standby copy. Returns the old host, which is off.
     pub(super) fn request_promotion(&mut self, at: usize) -> Option<usize> {
         let (name, view) = (self.shared(), self.core(at).view());
-        let LedGroup { revision, plan, group } =
+        let AppGroup { revision, plan, group } =
             leaders::all(&view).into_iter().find(|one| one.group.volumes.contains_key(name))?;
         let from = group.host(&plan.pins);
         let from = from.filter(|from| view.liveness(from) == Liveness::Dead)?;

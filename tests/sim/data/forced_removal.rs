@@ -58,7 +58,7 @@ pub(crate) fn fails_over_apps_that_are_down(shared: Shared, down: &[App], seed: 
     }
 }
 
-/// The app that has not planned the takeover starts while that is incomplete, and another host has old files.
+/// One app starts during the other app's takeover, while a third host has stale files.
 pub(crate) fn up_waits_for_the_takeover_of_another_app() {
     let mut model = Model::launch(Setup { hosts: Hosts::Three, shared: Shared::Folder }, 1, true);
     for app in [App::Shop, App::Blog] {

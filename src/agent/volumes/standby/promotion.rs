@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use crate::cluster::Cluster;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
@@ -14,7 +12,7 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::snapshots::sources::mounts;
-use muster_logic::volumes::standby::leaders::{self, LedGroup};
+use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::work::is_superseded;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
 use muster_logic::volumes::uses::other_user;
@@ -22,15 +20,13 @@ use muster_logic::volumes::witness::{ID_LABEL, label};
 use muster_model::{AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, WallSeconds};
 use muster_views::format_age;
 use muster_views::hosts::unknown_host_hint;
-use muster_views::standbys::{failing_over, users};
+use muster_views::standbys::{apps_using, failing_over};
 use muster_views::sync::outcomes::promised;
 
 /// Maximum time until the coordinator has planned the change.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum wait until copies have been verified and installed. Clients give up after two minutes.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Polling interval while waiting for either.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Lets a volume continue from its copy, or only returns what would be lost.
@@ -60,26 +56,22 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Carries out previewed failovers, and waits until their copies have become the data.
+    /// Runs previewed failovers, and waits until their copies are installed.
     pub(crate) async fn fail_over_all(&self, all: Vec<VolumePromoted>) -> Result<(), ApiError> {
         for VolumePromoted { volume, host, .. } in all.iter().cloned() {
             self.handle_promote(PromoteVolume { volume, host: Some(host), dry_run: false }).await?;
         }
-        let deadline = Instant::now() + INSTALL_TIMEOUT;
-        loop {
-            let pending = self.core.query(|core| failing_over(&core.view())).await?;
+        let check = move |core: &Core| {
+            let pending = failing_over(&core.view());
             let is_pending =
                 |one: &&VolumePromoted| one.volumes.iter().any(|it| pending.contains(it));
             let Some(VolumePromoted { volume, host, .. }) = all.iter().find(is_pending) else {
                 return Ok(());
             };
-            if Instant::now() > deadline {
-                let message = format!("`{volume}` is still failing over to host `{host}`");
-                return Err(ApiError::cluster(message)
-                    .hint("try again once `muster doctor` no longer lists that failover"));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+            Err(ApiError::cluster(format!("`{volume}` is still failing over to host `{host}`"))
+                .hint("try again once `muster doctor` no longer lists that failover"))
+        };
+        self.core.poll(INSTALL_TIMEOUT, check).await
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
@@ -102,26 +94,18 @@ impl Cluster {
         volume: &str,
         host: &HostId,
     ) -> Result<(), ApiError> {
-        let deadline = Instant::now() + PLAN_TIMEOUT;
-        loop {
-            let (app, volume, host) = (app.clone(), volume.to_owned(), host.clone());
-            let query = move |core: &Core| {
-                // The record of an earlier takeover stays in the plan after the volume has moved on.
-                let plan = core.state().plan(&app).filter(|it| it.pins.get(&volume) == Some(&host));
-                let takeover = plan.and_then(|plan| plan.takeovers.get(&volume));
-                takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
-            };
-            if self.core.query(query).await? {
+        let (app, volume, host) = (app.clone(), volume.to_owned(), host.clone());
+        let check = move |core: &Core| {
+            // The record of an earlier takeover stays in the plan after the volume has moved on.
+            let plan = core.state().plan(&app).filter(|it| it.pins.get(&volume) == Some(&host));
+            let takeover = plan.and_then(|plan| plan.takeovers.get(&volume));
+            if takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved) {
                 return Ok(());
             }
-            if Instant::now() > deadline {
-                return Err(ApiError::cluster("the app's coordinator did not plan the change")
-                    .hint(
-                        "run `muster host ls` to see which hosts are responding, and try again",
-                    ));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+            Err(ApiError::cluster("the app's coordinator did not plan the change")
+                .hint("run `muster host ls` to see which hosts are responding, and try again"))
+        };
+        self.core.poll(PLAN_TIMEOUT, check).await
     }
 }
 
@@ -133,11 +117,11 @@ fn prepare(
 ) -> Result<(VolumePromoted, HostId), ApiError> {
     let name = &request.volume;
     let all = leaders::all(view);
-    let Some(led @ LedGroup { revision, plan, group }) =
+    let Some(led @ AppGroup { revision, plan, group }) =
         all.iter().find(|one| one.group.volumes.contains_key(name))
     else {
         let known = all.iter().flat_map(|one| one.group.volumes.keys()).map(String::as_str);
-        return Err(without_takeover(view, name, known));
+        return Err(no_failover_error(view, name, known));
     };
     let from = &led.source(view).ok_or_else(|| {
         ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
@@ -196,7 +180,7 @@ fn prepare(
         };
         ApiError::user(format!("{subject} a complete copy of volume `{name}`")).hint(hint)
     })?;
-    // Only a replica can say what a blocked takeover waits for.
+    // A down app has no replica that could report why its takeover is blocked.
     if copy.is_damaged() && plan.intent != Intent::Run {
         let (app, host) = (&group.app, view.host_name(host));
         return Err(ApiError::user(format!("the copy of `{name}` on host `{host}` is damaged"))
@@ -214,7 +198,7 @@ fn prepare(
         in_sync: promised(view, group, (host, copy)),
         other_apps: match plan.intent {
             Intent::Run => group.followers(view).map(|other| other.app.clone()).collect(),
-            _ => users(view, group).filter(|app| **app != group.app).cloned().collect(),
+            _ => apps_using(view, group).filter(|app| **app != group.app).cloned().collect(),
         },
         damaged: copy.is_damaged(),
     };
@@ -222,7 +206,7 @@ fn prepare(
 }
 
 /// Explains why no app would plan a takeover of a volume. `known` are the volumes that can fail over.
-fn without_takeover<'n>(
+fn no_failover_error<'n>(
     view: &ClusterView<'_>,
     name: &str,
     known: impl Iterator<Item = &'n str>,
@@ -245,7 +229,7 @@ fn without_takeover<'n>(
 pub(crate) fn failovers_from(core: &Core, host: &HostId, now: WallSeconds) -> Vec<VolumePromoted> {
     let view = &core.view();
     let own = leaders::all(view).into_iter().filter(|one| one.source(view).as_ref() == Some(host));
-    let previews = own.filter_map(|LedGroup { group, .. }| {
+    let previews = own.filter_map(|AppGroup { group, .. }| {
         let request = PromoteVolume { volume: group.name().to_owned(), host: None, dry_run: true };
         prepare(view, &request, now).ok()
     });

@@ -63,7 +63,12 @@ pub(crate) fn awaits_install(view: &ClusterView<'_>, source: &HostMoves, set: &S
 }
 
 /// Returns true if no move of a volume is under way between two hosts. Older versions keep no record of their moves.
-pub(crate) fn has_ended(view: &ClusterView<'_>, volume: &str, from: &HostId, to: &HostId) -> bool {
+pub(crate) fn is_move_over(
+    view: &ClusterView<'_>,
+    volume: &str,
+    from: &HostId,
+    to: &HostId,
+) -> bool {
     let is_it = |set: &SetMove| (&set.from, &set.to) == (from, to) && set.has(volume);
     super::outdated_host(view).is_none()
         && !outgoing(view).any(|(source, set)| is_it(set) && source.open_operation(set).is_some())

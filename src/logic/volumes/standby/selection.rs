@@ -27,8 +27,8 @@ pub fn successor<'a>(
     })
 }
 
-/// Like [`successor`], for a user's request. If `from` has itself taken over and then failed before it was copied, the
-/// copies that its takeover passed over count too.
+/// Like [`successor`], for a manual failover. If `from` failed right after its own takeover, falls back to the
+/// remaining copies of the previous owner.
 pub fn manual_successor<'a>(
     view: &ClusterView<'a>,
     subject @ (_, group): (&Revision, &Group),
@@ -43,7 +43,7 @@ pub fn manual_successor<'a>(
     })
 }
 
-/// Returns true if a takeover can be from this copy on its new host.
+/// Returns true if this copy matches the one that a takeover selected.
 pub fn is_chosen(copy: &StandbyCopy, takeover: &Takeover) -> bool {
     match takeover.number.checked_sub(copy.number) {
         Some(1) => copy.from == takeover.from,
