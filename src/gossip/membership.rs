@@ -407,8 +407,13 @@ impl Membership {
             if !member.gone {
                 member.silence.discount_stall(now, late);
             }
-            member.present = now;
         }
+        self.restart_contacts(now);
+    }
+
+    /// Starts the contact with every member anew, because this host was paused.
+    pub fn restart_contacts(&mut self, now: Moment) {
+        self.members.values_mut().for_each(|member| member.present = now);
     }
 
     /// Processes a probe from the authenticated host `from`, after [`Membership::hear_from`].
@@ -592,6 +597,24 @@ impl Membership {
             && member.next_try.since(now) <= just_asked
         {
             member.next_try = now;
+        }
+    }
+
+    /// Probes those of some live members that have not answered after a given time.
+    pub fn probe_unless_answered(
+        &mut self,
+        hosts: &BTreeSet<HostId>,
+        after: Moment,
+        out: &mut Vec<Outgoing>,
+    ) {
+        for host in hosts {
+            let member = self.members.get(host).filter(|it| it.liveness == Liveness::Alive);
+            if let Some(address) =
+                member.filter(|it| it.answered <= Some(after)).map(|it| it.address)
+            {
+                self.sequence += 1;
+                self.send(host, address, ProbeKind::Ping, self.sequence, out);
+            }
         }
     }
 

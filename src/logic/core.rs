@@ -4,13 +4,13 @@
 //! written to disk before other hosts learn about it. Performs no I/O.
 //!
 //! `event` defines input and output, and `change` the changes by users. `exchange` handles messages between hosts, and
-//! `anti_entropy` finds what one of them lacks. `derive` computes plans, operations and names from the state.
+//! `anti_entropy` finds what one of them lacks. `derive` computes operations and names, and `planning` plans.
 //! `network_changes` detects changes to the network configuration and names, and `acknowledgements` tracks whether all
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
 //! does for copies. `moves` advances moves of data, `shares` keeps data on file servers to one writer, and `snapshots`
-//! stops apps for their snapshots.
+//! stops apps for their snapshots. `roll_call` keeps a coordinator that was just cut off from planning a takeover.
 
 mod acknowledgements;
 mod anti_entropy;
@@ -28,10 +28,12 @@ mod late_removals;
 mod missing;
 mod moves;
 mod network_changes;
+mod planning;
 mod prepare;
 mod read;
 mod removal;
 mod requests;
+mod roll_call;
 mod scale;
 mod shares;
 mod snapshots;
@@ -57,6 +59,7 @@ use self::late_removals::LateRemovals;
 use self::missing::MissingData;
 use self::moves::Moves;
 use self::network_changes::Fingerprint;
+use self::roll_call::RollCalls;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
 pub use self::start::Start;
@@ -183,6 +186,7 @@ pub struct Core {
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
     promoted: BTreeMap<String, FailoverRequest>,
+    roll_calls: RollCalls,
     names: Option<Arc<NameTable>>,
     refused: BTreeSet<HostId>,
     members: BTreeSet<HostId>,
@@ -277,6 +281,7 @@ impl Core {
             fence: Fence::new(now.moment),
             follows_older_version,
             promoted: BTreeMap::new(),
+            roll_calls: RollCalls::default(),
             missing: MissingData::default(),
             moves: Moves::default(),
             late_removals,

@@ -27,6 +27,9 @@ impl Core {
 
     /// Synchronizes after this agent was paused.
     pub(super) fn catch_up(&mut self, now: Now, out: &mut Vec<Effect>) {
+        // Stale messages may be queued ahead of the timer, which also does this.
+        self.membership.restart_contacts(now.moment);
+        self.roll_calls = Default::default();
         let alive: Vec<HostId> = self.alive().take(FANOUT).cloned().collect();
         if alive.is_empty() {
             return;
@@ -370,7 +373,7 @@ impl Core {
     }
 }
 
-fn send_probes(probes: Vec<Outgoing>, out: &mut Vec<Effect>) {
+pub(super) fn send_probes(probes: Vec<Outgoing>, out: &mut Vec<Effect>) {
     out.extend(probes.into_iter().map(|outgoing| match outgoing {
         Outgoing::Probe { to, address, probe } => {
             Effect::Send { to, address, message: Message::Probe(probe) }

@@ -6,6 +6,7 @@
 //! is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::Planner;
 use super::targets::Target;
@@ -24,6 +25,10 @@ use crate::volumes::standby::{
 use crate::volumes::{may_mount, running};
 use muster_model::{Assignment, HostId, Intent, Liveness, Revision, SealedRevision, Takeover};
 
+/// Contact with a host before its report of data that it has given up counts. After a pause or a partition, this host may
+/// have a report that was withdrawn long ago.
+const CONTACT_MIN: Duration = Duration::from_secs(5);
+
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
     pub(super) fn load_takeovers(&mut self) {
@@ -31,9 +36,7 @@ impl<'a> Planner<'a> {
         for (plan, (volume, takeover)) in
             plans.clone().flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
         {
-            let order = |one: &Takeover| (one.number, one.host.clone());
-            let known = self.takeovers.get(volume);
-            if known.is_some_and(|known| order(known) >= order(takeover)) {
+            if self.takeovers.get(volume).is_some_and(|known| known.rank() >= takeover.rank()) {
                 continue;
             }
             self.takeovers.insert(volume.clone(), takeover.clone());
@@ -170,11 +173,14 @@ impl<'a> Planner<'a> {
     /// Returns true if the services of a group no longer write on a host: the host says so, or has been silent for long
     /// enough and this side of a possible partition may decide.
     fn may_fail_over(&mut self, group: &Group, host: &HostId) -> bool {
-        if self.view.liveness(host) == Liveness::Alive {
-            return group.rules.auto && has_given_up(self.view, host, group);
-        }
-        let left = time_until_fenced(self.view, host);
-        let Some(left) = left.filter(|_| fails_over(self.view, group, host)) else { return false };
+        let view = self.view;
+        let left = if view.liveness(host) == Liveness::Alive {
+            let wait = view.present_for(host).map(|present| CONTACT_MIN.saturating_sub(present));
+            (group.rules.auto && has_given_up(view, host, group)).then(|| wait.unwrap_or_default())
+        } else {
+            time_until_fenced(view, host).filter(|_| fails_over(view, group, host))
+        };
+        let Some(left) = left else { return false };
         if !left.is_zero() {
             self.replan_after(left);
         }

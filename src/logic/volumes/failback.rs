@@ -11,7 +11,7 @@ use std::time::Duration;
 pub use self::schedule::{Schedule, Setback, Setbacks, setbacks, setbacks_name};
 use crate::placement::schedule::{Load, Request, rejection};
 use crate::view::ClusterView;
-use crate::volumes::handover::{has_acted_on, is_taken_over};
+use crate::volumes::handover::{has_acted_on, has_lost, is_taken_over};
 use crate::volumes::moves;
 use crate::volumes::protection::{DataSet, Proposal, Survey};
 use muster_model::{
@@ -204,7 +204,7 @@ impl Subject<'_> {
         let is_cut_off = view.liveness(from) != Liveness::Alive || 2 * n_alive <= view.hosts.len();
         // Until then, its last writes before the failure are under the name that the move needs.
         let has_old_data = self.takeovers().any(|(name, takeover)| {
-            takeover.supersedes(to) && !has_acted_on(view, name, to, takeover)
+            has_lost(view, name, to, takeover) && !has_acted_on(view, name, to, takeover)
         });
         let problems = [
             (host.liveness != Liveness::Alive, "it does not respond"),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::handover::{awaits_takeover, is_in_transit, moved_to, new_takeovers};
+use super::handover::{awaits_takeover, is_in_transit, lost_takeovers, moved_to};
 use super::moves::records::is_installing;
 use super::{down_apps, last_run, planned_revision, running};
 use crate::state::State;
@@ -75,10 +75,8 @@ pub fn work(view: &ClusterView<'_>) -> Work {
     work.elsewhere.retain(|path| !work.held.contains_key(path) && !is_in_transit(view, path));
     let relocated = view.relocated();
     for path in relocated.iter().filter(|name| is_path_name(name)) {
-        let takeovers = new_takeovers(view, path, view.me).map(|(_, takeover)| takeover);
-        let takeover = takeovers
-            .filter(|takeover| takeover.supersedes(view.me))
-            .max_by_key(|takeover| takeover.number);
+        let lost = lost_takeovers(view, path, view.me).map(|(_, takeover)| takeover);
+        let takeover = lost.max_by_key(|takeover| takeover.number);
         // Like a volume, a folder is set aside before its takeover is complete, so that a user can recover it.
         let due =
             takeover.map(|it| &it.host).filter(|to| awaits_takeover(view, path, to).is_some());

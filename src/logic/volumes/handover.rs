@@ -114,9 +114,26 @@ fn later_owner<'a>(
 
 /// Returns the new host after a takeover that `host` has not recorded yet.
 fn lost_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
-    let mut takeovers =
-        new_takeovers(view, volume, host).filter(|(_, takeover)| takeover.supersedes(host));
-    takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host))
+    lost_takeovers(view, volume, host).find_map(|(plan, _)| taken_over_by(view, plan, volume, host))
+}
+
+/// Returns the takeovers in which a host has lost a volume, and on which it has not acted.
+pub(super) fn lost_takeovers<'a>(
+    view: &ClusterView<'a>,
+    volume: &str,
+    host: &HostId,
+) -> impl Iterator<Item = (&'a Plan, &'a Takeover)> {
+    new_takeovers(view, volume, host).filter(move |(_, it)| has_lost(view, volume, host, it))
+}
+
+/// Returns true if a takeover has made a host's copy of a volume stale.
+pub(crate) fn has_lost(
+    view: &ClusterView<'_>,
+    volume: &str,
+    host: &HostId,
+    takeover: &Takeover,
+) -> bool {
+    takeover.supersedes(host) || has_forked(view, volume, host, takeover)
 }
 
 /// Returns true if that host still has the volume.
@@ -131,7 +148,7 @@ pub(crate) fn host_after_takeover<'a>(
     volume: &str,
     number: u64,
 ) -> Option<&'a HostId> {
-    let lost = new_takeovers(view, volume, view.me).filter(|(_, it)| it.supersedes(view.me));
+    let lost = lost_takeovers(view, volume, view.me);
     let mut plans = view.state.plans().chain(lost.map(|(plan, _)| plan));
     plans.find_map(|plan| {
         plan.takeovers.get(volume).filter(|last| last.number >= number)?;
@@ -172,7 +189,7 @@ pub fn awaits_takeover<'a>(
 /// Returns the current or pending owner of a volume, based on the latest takeover in any app's plan.
 pub fn owner_after_takeover<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a HostId> {
     let all = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
-    let last = all.max_by_key(|it| (it.number, &it.host)).filter(|it| !it.moved)?;
+    let last = all.max_by_key(|it| it.rank()).filter(|it| !it.moved)?;
     let is_there = view.has_volume(&last.host, volume)
         || awaits_takeover(view, volume, &last.host).is_some()
         || is_list_stale(view, &last.host);
@@ -206,10 +223,14 @@ pub fn has_acted_on(
     })
 }
 
-/// Returns true if a host still has the volume from a rival takeover with the same number, which has lost to this one.
-/// Once the volume has left the winner, it may have moved to that host instead.
+/// Returns true if a host still has the volume from a rival takeover, which has lost to this one. Once the volume has
+/// left the winner, it may have moved to that host instead.
 fn has_forked(view: &ClusterView<'_>, volume: &str, host: &HostId, takeover: &Takeover) -> bool {
-    takeover.earlier.contains(host)
+    // A coordinator records the rivals of its own app in `earlier`. The plans of two apps are never merged.
+    let mut of_apps = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
+    let is_rival = |other: &Takeover| other.host == *host && other.rank() < takeover.rank();
+    let is_elsewhere = takeover.host != *host && view.has_volume(&takeover.host, volume);
+    (takeover.earlier.contains(host) || is_elsewhere && of_apps.any(is_rival))
         && !takeover.moved
         && view.has_volume(host, volume)
         && [host, &takeover.host].iter().all(|one| recorded_recipient(view, volume, one).is_none())
@@ -237,7 +258,7 @@ pub(crate) fn is_deleted_since(view: &ClusterView<'_>, volume: &str, takeover: &
 
 /// Returns the takeovers of a volume on which a host has not acted. Includes those in plans from a partition, since
 /// the plan of the other side can win until a coordinator has merged both.
-pub(super) fn new_takeovers<'a>(
+fn new_takeovers<'a>(
     view: &ClusterView<'a>,
     volume: &str,
     host: &HostId,
@@ -323,7 +344,7 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
         || volumes.any(|name| destination(name).is_some())
         || taken_over.any(|volume| {
             new_takeovers(view, volume, host)
-                .any(|(_, takeover)| takeover.supersedes(host) || takeover.host == *host)
+                .any(|(_, it)| it.host == *host || has_lost(view, volume, host, it))
         })
 }
 

@@ -257,6 +257,11 @@ pub struct Takeover {
 }
 
 impl Takeover {
+    /// Orders the takeovers of a volume. The highest one decides where the volume is.
+    pub fn rank(&self) -> (u64, &HostId) {
+        (self.number, &self.host)
+    }
+
     /// Returns true if this takeover or an earlier one has made the copy of a host stale.
     pub fn supersedes(&self, host: &HostId) -> bool {
         self.from == *host || self.earlier.contains(host)

@@ -13,7 +13,7 @@ use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
 use crate::volumes::handover::{
-    awaits_takeover, handover, has_acted_on, is_arriving, is_taken_over,
+    awaits_takeover, handover, has_acted_on, has_lost, is_arriving, is_taken_over,
 };
 use crate::volumes::missing::{lacks, lacks_original};
 use crate::volumes::snapshots::is_on_trial;
@@ -51,6 +51,14 @@ pub struct Order {
     pub number: u64,
     /// The logs that continue a copy which begins now, by database.
     pub logs: BTreeMap<String, CopyLog>,
+}
+
+impl Order {
+    /// Returns the state of the ordered copy, with the data of a given time on the source's clock.
+    pub fn copy_at(&self, at: WallSeconds) -> StandbyCopy {
+        let Self { volumes, from, number, logs, .. } = self.clone();
+        StandbyCopy { logs, ..StandbyCopy::new(volumes, from, at, number) }
+    }
 }
 
 /// A volume of this host that continues elsewhere.
@@ -166,7 +174,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 kept.extend(copies.map(|(name, _)| name.clone()));
             }
             // If the new copy has been removed, the old copy counts again.
-            let is_former = takeover.supersedes(view.me)
+            let is_former = has_lost(view, volume, view.me, takeover)
                 && plan.pins.get(volume) != Some(view.me)
                 && handover(view, volume, view.me).is_some();
             // Folders are set aside even if their app is down.
