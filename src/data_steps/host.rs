@@ -170,7 +170,20 @@ pub trait Host: Sync {
         host: String,
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Completes an interrupted update of a standby copy. Returns `None` if there is no copy that was ever complete.
+    /// Completes an interrupted update of a standby copy, and returns its state. Returns `None` if there is no copy that
+    /// was ever complete.
+    fn complete_update(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Option<StandbyCopy>, Failure>> + Send;
+
+    /// Returns the state of a standby copy without its missing parts, or `None` if none is left. Changes nothing.
+    fn present_parts(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Option<StandbyCopy>, Failure>> + Send;
+
+    /// Like [`Self::complete_update`], but also looks at every file for damage.
     fn stored_copy(
         &self,
         name: &str,

@@ -1,9 +1,10 @@
-//! Sequences the disk operations of moves and failovers.
+//! Sequences the disk operations of moves, standby copies and failovers.
 //!
 //! The core decides which step is due. Each step runs against a [`Host`] and is safe to rerun after a crash. The agent
 //! implements that trait with Docker and real disks. The simulator implements it in memory, and interleaves other events
 //! and crashes between any two calls.
 
+pub mod copies;
 pub mod damage;
 pub mod fallback;
 mod host;
@@ -12,7 +13,9 @@ pub mod legacy;
 pub mod moves;
 pub mod recovery;
 pub mod retire;
+pub mod round;
 pub mod takeover;
+pub mod update;
 
 use std::time::Duration;
 

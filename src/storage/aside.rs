@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk;
+use crate::size::disk_usage;
 use crate::storage::Storage;
 use crate::storage::find;
 use muster_docker::CreateVolume;
@@ -13,6 +14,9 @@ use muster_logic::host::operation::Failure;
 pub use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::aside::{APP, SetAsideVolume};
 use muster_model::{VolumeSpec, WallSeconds, is_path_name};
+
+/// A volume that was emptied this often within a week is a queue or a cache.
+const SCRATCH_THRESHOLD: usize = 3;
 
 /// Creates an empty volume for data of the volume `original`. Returns its name and folder.
 ///
@@ -69,6 +73,32 @@ pub async fn set_folder_aside(
     }
     tracing::warn!(volume = original, aside = name, "set aside: {}", reason.describe());
     Ok(Some(folder))
+}
+
+/// Returns true if a volume is emptied routinely, and `content` is not much larger than what it held before.
+///
+/// # Errors
+///
+/// If Docker does not respond.
+pub async fn is_scratch(
+    storage: &Storage,
+    volume: &str,
+    content: PathBuf,
+) -> Result<bool, Failure> {
+    let mut earlier = Vec::new();
+    for old in list(storage).await? {
+        if old.original == volume && old.reason == Reason::Emptied {
+            earlier.push(find(storage, &old.name()).await?.folder);
+        }
+    }
+    if earlier.len() < SCRATCH_THRESHOLD {
+        return Ok(false);
+    }
+    let is_small = move || {
+        let largest = earlier.iter().map(|folder| disk_usage(folder).bytes).max();
+        Ok(disk_usage(&content).bytes / 2 <= largest.unwrap_or_default())
+    };
+    Ok(disk::blocking(is_small).await.map_err(|error| error.to_string())?)
 }
 
 /// Removes a volume, and keeps its data in a new volume. Returns the new volume's folder, or `None` if there is no

@@ -12,13 +12,11 @@ use crate::aside::{self, Reason};
 use crate::folders::Folders;
 use crate::storage::{PART_APP, Storage, find};
 use muster_docker::{CreateVolume, Labelled};
-use muster_logic::volumes::standby::SUFFIX;
 use muster_logic::volumes::standby::damage::Damage;
+use muster_logic::volumes::standby::{KEY, SUFFIX};
 use muster_model::{Failure, StandbyCopy, VolumeSpec, is_path_name, sha256_hex};
 use muster_sync::{Journal, Likeness, Mark, Pass, Progress};
 
-/// Key of volumes with standby copies. No Compose file can have it.
-pub const KEY: &str = "muster:standby";
 /// Folder with the journal.
 const JOURNAL: &str = "muster-journal";
 

@@ -22,8 +22,10 @@ pub(crate) mod late_removal;
 pub(crate) mod lost_copy;
 pub(crate) mod postgres;
 mod regressions;
+pub(crate) mod rivals;
 mod snapshots;
 mod tasks;
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -36,7 +38,7 @@ use muster_model::{
     Availability, Held, Intent, Moment, Plan, REHEARSAL_SUFFIX, RevisionId, StandbyRules,
 };
 
-use self::agent::Mishap;
+use self::agent::{Activity, Mishap};
 use self::backups::Backups;
 use self::contents::Writes;
 use self::snapshots::BROKEN_IMAGE;
@@ -173,8 +175,12 @@ enum Action {
     FillDisk(usize),
     /// Unplugs the disk with the newest data of the folder.
     LoseDisk,
+    /// Unplugs a host's disk for folders, which may hold a standby copy.
+    LoseDiskOf(usize),
     /// Interrupts a step of some agent after this many more writes.
     Interrupt(u32, Mishap),
+    /// Like `Interrupt`, for the update of a standby copy.
+    InterruptUpdate(u32, Mishap),
     /// Ends all faults.
     Heal,
 }
@@ -258,6 +264,8 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (1, Action::HangAgent(host)),
             (1, Action::FillDisk(host)),
             (4, Action::Interrupt(n_writes, mishap)),
+            (1, Action::InterruptUpdate(number, Mishap::PowerCut)),
+            (1, Action::InterruptUpdate(number, Mishap::Crash)),
             (6, Action::Heal),
         ];
         let of_witness = [
@@ -267,7 +275,12 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (4, Action::Heal),
         ];
         let of_witness = of_witness.into_iter().filter(|_| setup.has_witness());
-        let of_auto = [(4, Action::LoseDisk), (2, Action::Isolate(host)), (3, Action::Heal)];
+        let of_auto = [
+            (4, Action::LoseDisk),
+            (2, Action::LoseDiskOf(host)),
+            (2, Action::Isolate(host)),
+            (3, Action::Heal),
+        ];
         let of_auto = of_auto
             .into_iter()
             .filter(|_| matches!(setup.hosts, Hosts::Auto(_) | Hosts::TwoCopies));
@@ -280,11 +293,15 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
         (at, all[below(all.len())], [0, 200, 1_500, 8_000, 20_000][below(5)])
     };
     let mut steps: Vec<Step> = (0..N_STEPS).map(step).collect();
-    // Most mishaps would otherwise find no step to interrupt.
+    // Most mishaps would otherwise find no step to interrupt, and most promotions no dead host.
     for index in (0..N_STEPS).rev().step_by(2) {
-        if let (at, Action::Interrupt(..), millis) = steps[index] {
-            steps.insert(index + 1, (at, Action::Move(at, false), millis));
-        }
+        let (at, action, millis) = steps[index];
+        let next = match action {
+            Action::Interrupt(..) => Action::Move(at, false),
+            Action::PowerOffOwner if millis >= 8_000 => Action::Promote,
+            _ => continue,
+        };
+        steps.insert(index + 1, (at, next, millis));
     }
     steps
 }
@@ -316,7 +333,7 @@ impl Model {
         self.world.network.cut.is_empty()
             && self.world.contents.unplugged.is_empty()
             && self.world.contents.bad_disks.is_empty()
-            && self.world.contents.mishap.is_none()
+            && self.world.contents.mishaps.is_empty()
             && self.members().all(works)
     }
 
@@ -478,7 +495,7 @@ impl Model {
         self.world.witness.cut.clear();
         self.world.contents.unplugged.clear();
         self.world.contents.bad_disks.clear();
-        self.world.contents.mishap = None;
+        self.world.contents.mishaps.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
             if with_power || self.world.hosts[host].powered {
@@ -510,19 +527,18 @@ impl Model {
             Action::CutWitness(host) => self.world.witness.cut = [host].into(),
             Action::PowerOn(host) => self.revive(host),
             Action::PowerOffOwner => self.world.power_off(is_on(self.owner()?)?),
-            Action::LoseDisk => {
-                // A standby copy on that disk would also have to drop out of its host's report.
-                let owner =
-                    self.owner().filter(|it| self.world.contents.copied(*it, FOLDER).is_empty());
-                self.world.contents.unplugged.insert(owner?);
-            }
+            Action::LoseDisk => return self.act(at, Action::LoseDiskOf(self.owner()?)),
+            Action::LoseDiskOf(host) => _ = self.world.contents.unplugged.insert(host),
             Action::PowerOff(host) => self.world.power_off(is_on(host)?),
             Action::Isolate(host) => self.world.isolate(host),
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => self.world.pause(host, HANG_DURATION),
             Action::FillDisk(host) => self.set_disk_full(host, true),
             Action::Interrupt(n_writes, mishap) => {
-                self.world.contents.mishap = Some((n_writes, mishap))
+                self.world.contents.mishaps.insert(Activity::Other, (n_writes, mishap));
+            }
+            Action::InterruptUpdate(n_writes, mishap) => {
+                self.world.contents.mishaps.insert(Activity::Update, (n_writes, mishap));
             }
             Action::Heal => self.clear_faults(true),
             _ => {
@@ -530,9 +546,9 @@ impl Model {
                 let mut hosts = (at..at + n_hosts).map(|host| host % n_hosts);
                 let at = hosts.find(|host| self.world.can_reach(*host, *host))?;
                 // Like other faults, a mishap comes between commands.
-                let mishap = self.world.contents.mishap.take();
+                let mishaps = std::mem::take(&mut self.world.contents.mishaps);
                 let accepted = self.command(at, action);
-                self.world.contents.mishap = mishap;
+                self.world.contents.mishaps = mishaps;
                 return accepted;
             }
         }
@@ -576,7 +592,9 @@ impl Model {
             | Action::HangAgent(_)
             | Action::FillDisk(_)
             | Action::LoseDisk
+            | Action::LoseDiskOf(_)
             | Action::Interrupt(..)
+            | Action::InterruptUpdate(..)
             | Action::Heal => unreachable!("it is no command"),
         }
     }

@@ -445,6 +445,16 @@ fn second_copy_is_kept_if_the_host_of_the_first_one_is_removed() {
 }
 
 #[test]
+fn rival_takeovers_of_two_apps_end_on_one_host() {
+    (0..2).for_each(data::rivals::one_takeover_wins);
+}
+
+#[test]
+fn coordinator_that_was_just_cut_off_plans_no_takeover() {
+    data::rivals::isolated_coordinator_plans_no_takeover();
+}
+
+#[test]
 fn takeover_prefers_an_intact_copy() {
     data::lost_copy::intact_copy_takes_over();
 }

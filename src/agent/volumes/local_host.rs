@@ -184,6 +184,17 @@ impl<'a> Host for LocalHost<'a> {
         Ok(self.storage().mark_moved(path, host).await?)
     }
 
+    async fn complete_update(&self, name: &str) -> Result<Option<StandbyCopy>, Failure> {
+        match CopyLocation::find(self.storage(), name).await? {
+            Some(location) => Ok(location.complete().await?),
+            None => Ok(None),
+        }
+    }
+
+    async fn present_parts(&self, name: &str) -> Result<Option<StandbyCopy>, Failure> {
+        Ok(self.location(name).await?.present().await?)
+    }
+
     async fn stored_copy(&self, name: &str) -> Result<Option<StoredCopy>, Failure> {
         let Some(location) = CopyLocation::find(self.storage(), name).await? else {
             return Ok(None);

@@ -37,6 +37,8 @@ use muster_model::{
 pub const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
 /// Suffix for the name of the Docker volume that holds a copy.
 pub const SUFFIX: &str = ".standby";
+/// Key of volumes with standby copies. No Compose file can have it.
+pub const KEY: &str = "muster:standby";
 /// Fewest members of a cluster in which a copy takes over by itself. In a smaller cluster, no majority is left after a
 /// failure.
 pub const MEMBERS_MIN: usize = 3;

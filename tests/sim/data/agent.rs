@@ -27,6 +27,15 @@ pub(crate) struct Agent {
     /// The names that steps of this agent have locked.
     pub(super) locks: Arc<Mutex<BTreeSet<String>>>,
     call: Arc<Mutex<Option<Call>>>,
+    activity: Activity,
+}
+
+/// The kind of a step. Updates are so frequent that they would use up the mishaps meant for other steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    /// The update of a standby copy.
+    Update,
+    Other,
 }
 
 /// What interrupts a step after one of its writes.
@@ -54,15 +63,25 @@ impl Mishap {
 pub(crate) struct Steps {
     running: BTreeMap<String, (Agent, Coroutine)>,
     locks: Arc<Mutex<BTreeSet<String>>>,
+    /// Whether the standby task has had its first round.
+    pub(super) has_begun: bool,
 }
 
 impl Steps {
+    pub(super) fn keys(&self) -> BTreeSet<String> {
+        self.running.keys().cloned().collect()
+    }
+
     pub(super) fn is_locked(&self, name: &str) -> bool {
         self.locks.lock().unwrap().contains(name)
     }
 }
 
 impl Agent {
+    pub(super) fn with_activity(self, activity: Activity) -> Self {
+        Self { activity, ..self }
+    }
+
     /// Runs `work` at the next event of this step.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
@@ -90,7 +109,11 @@ impl Agent {
         &self,
         work: impl FnOnce(&mut World, usize) -> Result<(), Failure> + Send + 'static,
     ) -> Result<(), Failure> {
-        self.call(|world, host| work(world, host).inspect(|()| world.count_write(host))).await
+        let activity = self.activity;
+        self.call(move |world, host| {
+            work(world, host).inspect(|()| world.count_write(host, activity))
+        })
+        .await
     }
 
     fn next_call(&self) -> Call {
@@ -100,7 +123,8 @@ impl Agent {
 
 impl World {
     fn agent(&self, host: usize) -> Agent {
-        Agent { host, locks: Arc::clone(&self.hosts[host].steps.locks), call: Arc::default() }
+        let locks = Arc::clone(&self.hosts[host].steps.locks);
+        Agent { host, locks, call: Arc::default(), activity: Activity::Other }
     }
 
     /// Starts a step, unless one with this key is running on the host.
@@ -152,10 +176,10 @@ impl World {
     }
 
     /// Causes the planned mishap once enough writes have happened.
-    fn count_write(&mut self, host: usize) {
-        let Some((n_writes, mishap)) = self.contents.mishap.take() else { return };
+    fn count_write(&mut self, host: usize, activity: Activity) {
+        let Some((n_writes, mishap)) = self.contents.mishaps.remove(&activity) else { return };
         if n_writes > 0 {
-            self.contents.mishap = Some((n_writes - 1, mishap));
+            self.contents.mishaps.insert(activity, (n_writes - 1, mishap));
             return;
         }
         let tasks = self.hosts[host].core.iter().flat_map(|core| core.move_tasks());
@@ -167,7 +191,7 @@ impl World {
             Some(host)
         };
         let Some(victim) = victim.filter(|victim| self.hosts[*victim].core.is_some()) else {
-            self.contents.mishap = Some((0, mishap));
+            self.contents.mishaps.insert(activity, (0, mishap));
             return;
         };
         self.contents.n_mishaps += 1;

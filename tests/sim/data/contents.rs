@@ -9,7 +9,7 @@ use muster_logic::volumes::standby::fallback::with_volume;
 use muster_model::{ContainerState, DataLoss, MountSource, StandbyCopy, is_path_name};
 
 use super::FOLDER;
-use super::agent::Mishap;
+use super::agent::{Activity, Mishap};
 use crate::simulator::world::World;
 
 /// The numbers that services have appended.
@@ -32,8 +32,8 @@ pub(crate) struct Contents {
     pub(crate) unplugged: BTreeSet<usize>,
     /// The hosts on which renames fail.
     pub(super) bad_disks: BTreeSet<usize>,
-    /// The next mishap, with the number of writes by steps before it.
-    pub(super) mishap: Option<(u32, Mishap)>,
+    /// The next mishap of each activity, with the number of its writes before that.
+    pub(super) mishaps: BTreeMap<Activity, (u32, Mishap)>,
     pub(super) n_mishaps: usize,
 }
 
@@ -50,6 +50,13 @@ impl Contents {
     pub(crate) fn copied(&self, host: usize, name: &str) -> Writes {
         let own = self.copies.iter().filter(|((on, _), _)| *on == host);
         own.filter_map(|(_, (_, parts))| parts.get(name)).flatten().copied().collect()
+    }
+
+    /// Returns the state of a standby copy without its missing parts, or `None` if none is left.
+    pub(super) fn present_parts(&self, host: usize, name: &str) -> Option<StandbyCopy> {
+        let (state, parts) = self.copies.get(&(host, standby(name)))?;
+        let volumes = parts.keys().filter(|part| !self.lacks_disk(host, part)).cloned().collect();
+        Some(StandbyCopy { volumes, ..state.clone() }).filter(|copy| !copy.volumes.is_empty())
     }
 
     /// Returns what the last move has set aside of a folder on a host.

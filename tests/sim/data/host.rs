@@ -55,7 +55,7 @@ fn is_original(name: &str) -> bool {
     is_path_name(name) && destination(name).is_none() && split(name).is_none()
 }
 
-fn check(holds: bool, otherwise: &str) -> Result<(), Failure> {
+pub(super) fn check(holds: bool, otherwise: &str) -> Result<(), Failure> {
     if holds { Ok(()) } else { Err(otherwise.to_owned().into()) }
 }
 
@@ -337,17 +337,23 @@ impl Host for Agent {
         Ok(())
     }
 
-    async fn stored_copy(&self, name: &str) -> Result<Option<StoredCopy>, Failure> {
+    async fn complete_update(&self, name: &str) -> Result<Option<StandbyCopy>, Failure> {
         let name = standby(name);
-        self.call(move |world, host| {
-            let Some((state, parts)) = world.contents.copies.get(&(host, name)) else {
-                return Ok(None);
-            };
-            let present = parts.keys().filter(|name| !world.contents.lacks_disk(host, name));
-            let (state, present) = (state.clone(), present.cloned().collect());
-            Ok(Some(StoredCopy { state, present, damage: BTreeMap::new() }))
-        })
-        .await
+        let read = move |world: &mut World, host| {
+            world.contents.copies.get(&(host, name)).map(|(state, _)| state.clone())
+        };
+        Ok(self.call(read).await)
+    }
+
+    async fn present_parts(&self, name: &str) -> Result<Option<StandbyCopy>, Failure> {
+        let name = name.to_owned();
+        Ok(self.call(move |world, host| world.contents.present_parts(host, &name)).await)
+    }
+
+    async fn stored_copy(&self, name: &str) -> Result<Option<StoredCopy>, Failure> {
+        let Some(state) = self.complete_update(name).await? else { return Ok(None) };
+        let present = self.present_parts(name).await?.map(|it| it.volumes).unwrap_or_default();
+        Ok(Some(StoredCopy { state, present, damage: BTreeMap::new() }))
     }
 
     async fn check_log(

@@ -156,7 +156,7 @@ pub(crate) fn recovery_survives_a_crash_after_each_write(shared: Shared) {
     for n_writes in 0.. {
         let (mut model, keeper, originals) = block_takeover(shared);
         let staged = stage(&mut model, keeper, &originals, 1);
-        model.world.contents.mishap = Some((n_writes, Mishap::Crash));
+        model.act(0, Action::Interrupt(n_writes, Mishap::Crash));
         model.world.spawn(keeper, "recovery".to_owned(), async move |agent| {
             recovery::complete(&agent, &staged).await.expect("only a crash interrupts it");
         });

@@ -1,18 +1,21 @@
-//! The background tasks of an agent that start its steps. Updates of standby copies are instantaneous.
+//! The background tasks of an agent that start its steps.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use muster_data_steps::{Host, damage, fallback, incoming, legacy, moves, retire, takeover};
+use muster_data_steps::round::Round;
+use muster_data_steps::{Host, copies, damage, incoming, legacy, moves, takeover};
 use muster_docker::CreateVolume;
-use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::core::Event;
 use muster_logic::host::operation::{Failure, OperationId, RunReplica};
 use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::handover;
-use muster_logic::volumes::standby::damage::copies_to_verify;
-use muster_logic::volumes::standby::work::{Order, Work, work};
-use muster_model::{HostId, StandbyCopy, VolumeSpec, is_path_name};
+use muster_logic::volumes::standby::SUFFIX;
+use muster_logic::volumes::standby::work::Order;
+use muster_model::{HostId, is_path_name};
 
-use super::contents::{Writes, standby};
+use super::contents::Writes;
+use super::transfer;
 use crate::simulator::executor::Continuation;
 use crate::simulator::world::World;
 
@@ -116,74 +119,55 @@ impl World {
         else {
             return;
         };
-        let view = core.view();
-        let Work { orders, unneeded, orphaned, former, takeovers } = work(&view, self.wall(host));
-        let (cancelled, to_verify) = (handover::cancelled(&view), copies_to_verify(&view));
-        let n_fallbacks = view.state.standbys_of(view.me).map_or(0, |own| own.fallbacks.len());
-        let reported =
-            view.state.standbys_of(view.me).into_iter().flat_map(|own| own.copies.keys());
-        let is_deleted = |name: &&String| {
-            self.hosts[host].engine.volume(&standby(name)).is_ok_and(|it| it.is_none())
+        let mut round = Round::read(core, self.wall(host));
+        let cancelled = handover::cancelled(&core.view());
+        round.work.orders.retain(|_| is_due);
+        let stored = self.contents.copies.keys().filter(|(on, _)| *on == host);
+        let stored = stored.filter_map(|(_, name)| name.strip_suffix(SUFFIX));
+        let names = BTreeSet::from_iter(stored.chain(round.records.keys().map(String::as_str)));
+        let is_stale = |name: &&str| {
+            let present = self.contents.present_parts(host, name);
+            !copies::matches_record(present.as_ref(), round.records.get(*name))
         };
-        // An agent withdraws the report of a copy that `down -v` has deleted.
-        for name in Vec::from_iter(reported.filter(is_deleted).cloned()) {
-            _ = self.commit(host, Event::Standby(Box::new(StandbyEvent::Removed(name))));
+        let stale = Vec::from_iter(names.into_iter().filter(is_stale).map(str::to_owned));
+        let is_first = !std::mem::replace(&mut self.hosts[host].steps.has_begun, true);
+        let n_tasks =
+            stale.len() + cancelled.len() + round.to_verify.len() + round.work.orders.len();
+        if n_tasks == 0 && !is_first && !round.needs_cleanup() {
+            return;
         }
-        let n_copies = n_fallbacks + orphaned.len() + unneeded.len();
-        if n_copies + cancelled.len() + takeovers.len() + former.len() > 0 {
-            self.spawn(host, "standby".to_owned(), async move |agent| {
-                _ = fallback::withdraw_emptied(&agent).await;
-                for name in cancelled {
-                    _ = legacy::cancel_move(&agent, &name).await;
-                }
-                for (app, promotion) in takeovers {
-                    _ = takeover::complete(&agent, &app, &promotion).await;
-                    agent.observe().await;
-                }
-                for name in orphaned {
-                    _ = retire::orphaned_copy(&agent, &name).await;
-                }
-                for name in unneeded {
-                    _ = retire::unneeded_copy(&agent, &name).await;
-                }
-                for volume in former {
-                    _ = retire::former_volume(&agent, volume).await;
-                }
+        self.spawn(host, "standby".to_owned(), async move |agent| {
+            if is_first {
+                _ = copies::recover(&agent).await;
+            }
+            for name in stale {
+                _ = copies::refresh(&agent, &name).await;
+            }
+            for name in cancelled {
+                _ = legacy::cancel_move(&agent, &name).await;
+            }
+            let busy = agent.call(|world, host| world.hosts[host].steps.keys()).await;
+            round.clean_up(&agent, |name| !busy.contains(&copy_task(name))).await;
+            let (orders, to_verify) = (round.work.orders, round.to_verify);
+            agent.call(|world, host| world.spawn_copy_tasks(host, orders, to_verify)).await;
+        });
+    }
+
+    fn spawn_copy_tasks(&mut self, host: usize, orders: Vec<Order>, to_verify: Vec<String>) {
+        for order in orders {
+            self.spawn(host, copy_task(&order.name), async move |agent| {
+                _ = transfer::update(agent, &order).await;
             });
         }
         for name in to_verify {
-            self.spawn(host, format!("verify {name}"), async move |agent| {
+            self.spawn(host, copy_task(&name), async move |agent| {
                 _ = damage::verify(&agent, &name).await;
             });
         }
-        for order in orders.into_iter().filter(|_| is_due) {
-            self.update_copy(host, order);
-        }
     }
+}
 
-    fn update_copy(&mut self, host: usize, order: Order) {
-        let Order { app, name, volumes, leftovers, from, number, logs, .. } = order;
-        let read = |volume: &String| Some((volume.clone(), self.read(host, &from, volume).ok()?));
-        let Some(parts) = volumes.iter().map(read).collect() else { return };
-        let spec = VolumeSpec { name: standby(&name), ..VolumeSpec::default() };
-        let volume = CreateVolume { app: app.to_string(), key: "muster:standby".to_owned(), spec };
-        if self.hosts[host].steps.is_locked(&name)
-            || self.hosts[host].engine.ensure_volume(&volume).is_err()
-        {
-            return;
-        }
-        let at = self.wall(self.index[&from]);
-        let copy = StandbyCopy { logs, ..StandbyCopy::new(volumes, from, at, number) };
-        let before = self.contents.copies.insert((host, standby(&name)), (copy.clone(), parts));
-        let is_new = before.is_none();
-        let kept = before
-            .into_iter()
-            .flat_map(|(_, parts)| parts)
-            .filter(|(volume, _)| leftovers.contains(volume));
-        self.contents.aside.extend(kept.map(|(_, writes)| (host, writes)));
-        _ = self.commit(host, Event::Standby(Box::new(StandbyEvent::Copied(name, copy))));
-        if is_new {
-            self.observe(host);
-        }
-    }
+/// Returns the key of the task that updates or verifies a copy.
+fn copy_task(name: &str) -> String {
+    format!("copy {name}")
 }

@@ -12,13 +12,12 @@ use tokio::time::{Instant, sleep_until};
 use super::update::{self, Baseline, UpdateError};
 use crate::cluster::Cluster;
 use crate::volumes::send;
-use muster_data_steps::{Host, damage, fallback, retire, takeover};
-use muster_logic::core::{Core, Event, StandbyEvent};
-use muster_logic::volumes::standby::damage::copies_to_verify;
-use muster_logic::volumes::standby::is_chosen;
-use muster_logic::volumes::standby::work::{Order, Work, work};
-use muster_model::{HostId, Integrity, PullPolicy, StandbyCopy};
-use muster_storage::copies::{CopyLocation, KEY, blocking, name_of};
+use muster_data_steps::round::{Round, log};
+use muster_data_steps::{Host, copies, damage};
+use muster_logic::core::{Core, StandbyEvent};
+use muster_logic::volumes::standby::work::Order;
+use muster_model::{Failure, HostId, Integrity, PullPolicy, StandbyCopy};
+use muster_storage::copies::{CopyLocation, blocking};
 use muster_sync::Position;
 
 /// How often this host checks what it has to do.
@@ -72,11 +71,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut locations = loop {
         match cluster.recover_copies().await {
             Ok(found) => break found,
-            Err(reason) => log(&reason),
+            Err(failure) => log(Err(failure)),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    let (host, mut rounds) = (cluster.local_host(), FuturesUnordered::new());
+    let (host, mut tasks) = (cluster.local_host(), FuturesUnordered::new());
     let mut schedules: BTreeMap<String, Schedule> = BTreeMap::new();
     // Each copy has a task of its own, so that other work never prolongs a pause.
     let spawn = |task: BoxFuture<'static, (String, Schedule)>| {
@@ -92,7 +91,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let ended = tokio::select! {
             () = sleep_until(next), if has_work => None,
             () = cluster.core.pause(POLL_INTERVAL), if !has_work => None,
-            Some(ended) = rounds.next(), if !rounds.is_empty() => Some(ended),
+            Some(ended) = tasks.next(), if !tasks.is_empty() => Some(ended),
         };
         if let Some(ended) = ended {
             let Ok(Some((name, schedule))) = ended else { return };
@@ -100,55 +99,16 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             continue;
         }
         polled = Instant::now();
-        let is_idle =
-            |name: &String| schedules.get(name).is_none_or(|schedule| !schedule.is_running);
+        let is_idle = |name: &str| schedules.get(name).is_none_or(|schedule| !schedule.is_running);
         let now = cluster.core.now().wall;
-        let read = move |core: &Core| {
-            let view = core.view();
-            (work(&view, now), copies_to_verify(&view), reported(core), has_fallbacks(core))
-        };
-        let Ok((found, to_verify, reported, has_fallbacks)) = cluster.core.query(read).await else {
-            return;
-        };
-        let Work { orders, unneeded, orphaned, former, takeovers } = found;
-        let names: BTreeSet<_> = reported.keys().chain(locations.keys()).cloned().collect();
-        has_work = has_fallbacks
-            || !(names.is_empty()
-                && orders.is_empty()
-                && former.is_empty()
-                && takeovers.is_empty());
+        let Ok(round) = host.query(move |core| Round::read(core, now)).await else { return };
+        let names: BTreeSet<_> = round.records.keys().chain(locations.keys()).cloned().collect();
+        has_work = round.needs_cleanup() || !names.is_empty() || !round.work.orders.is_empty();
         for name in names.iter().filter(|name| is_idle(name)) {
-            if let Err(reason) =
-                cluster.refresh_record(name, reported.get(name), &mut locations).await
-            {
-                log(&reason);
-            }
+            log(cluster.refresh_record(name, round.records.get(name), &mut locations).await);
         }
-        if has_fallbacks && let Err(failure) = fallback::withdraw_emptied(&host).await {
-            log(&failure.reason);
-        }
-        for (app, promotion) in takeovers.iter().filter(|(_, promotion)| is_idle(&promotion.copy)) {
-            if let Err(failure) = takeover::complete(&host, app, promotion).await {
-                tracing::warn!(%app, reason = failure.reason, "cannot complete a failover yet");
-            }
-            cluster.observer.observe().await;
-        }
-        for name in orphaned.iter().filter(|name| is_idle(name)) {
-            if let Err(failure) = retire::orphaned_copy(&host, name).await {
-                log(&failure.reason);
-            }
-        }
-        for name in unneeded.iter().filter(|name| is_idle(name)) {
-            if let Err(failure) = retire::unneeded_copy(&host, name).await {
-                log(&failure.reason);
-            }
-        }
-        for one in former {
-            if let Err(failure) = retire::former_volume(&host, one).await {
-                log(&failure.reason);
-            }
-        }
-        for order in orders {
+        round.clean_up(&host, is_idle).await;
+        for order in round.work.orders {
             let schedule = schedules.entry(order.name.clone()).or_default();
             // The interval may have become shorter.
             let is_due = |due: Instant| due <= Instant::now() || due > Instant::now() + order.every;
@@ -164,42 +124,23 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 || has_changed
                 || schedule.due.is_none_or(is_due)
             {
-                rounds.push(spawn(round(Arc::clone(&cluster), order, schedule.begin()).boxed()));
+                tasks.push(spawn(update(Arc::clone(&cluster), order, schedule.begin()).boxed()));
             } else if positions.any(Position::is_check_due) {
-                rounds
+                tasks
                     .push(spawn(check(Arc::clone(&cluster), order.name, schedule.begin()).boxed()));
             }
         }
-        for name in to_verify {
+        for name in round.to_verify {
             let schedule = schedules.entry(name.clone()).or_default();
             if !schedule.is_running && schedule.next_verification.is_none_or(|at| at <= polled) {
-                rounds.push(spawn(verify(Arc::clone(&cluster), name, schedule.begin()).boxed()));
+                tasks.push(spawn(verify(Arc::clone(&cluster), name, schedule.begin()).boxed()));
             }
         }
     }
 }
 
-fn reported(core: &Core) -> BTreeMap<String, StandbyCopy> {
-    core.state().standbys_of(core.me()).map(|own| own.copies.clone()).unwrap_or_default()
-}
-
-fn has_fallbacks(core: &Core) -> bool {
-    core.state().standbys_of(core.me()).is_some_and(|own| !own.fallbacks.is_empty())
-}
-
-/// Returns true if a plan has made this host continue from a copy.
-fn is_promoted(core: &Core, copy: &StandbyCopy) -> bool {
-    core.state().plans().flat_map(|plan| &plan.takeovers).any(|(volume, takeover)| {
-        copy.volumes.contains(volume) && takeover.host == *core.me() && is_chosen(copy, takeover)
-    })
-}
-
-fn log(reason: &str) {
-    tracing::info!(reason, "cannot clean up standby copies yet");
-}
-
 /// Updates a copy. Returns its name and when it is due again.
-async fn round(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, Schedule) {
+async fn update(cluster: Arc<Cluster>, order: Order, last: Schedule) -> (String, Schedule) {
     let (start, is_first) = (Instant::now(), last.baseline.is_none());
     let update =
         async { (update::run(&cluster, &order, last.baseline.clone()).await, start.elapsed()) };
@@ -241,11 +182,10 @@ async fn check(cluster: Arc<Cluster>, name: String, mut schedule: Schedule) -> (
         return (name, Schedule { baseline: Some((stored, positions)), ..schedule });
     }
     tracing::warn!(copy = name, "a standby copy is damaged; comparing all its files");
-    if let Err(reason) =
-        cluster.commit(StandbyEvent::Verified(name.clone(), Integrity::Damaged)).await
-    {
-        log(&reason);
-    }
+    log(cluster
+        .local_host()
+        .report(StandbyEvent::Verified(name.clone(), Integrity::Damaged))
+        .await);
     schedule.compare_all_files();
     (name, schedule)
 }
@@ -282,81 +222,34 @@ impl Cluster {
         }
     }
 
-    /// Completes the updates that the last agent had committed. Returns the complete copies.
-    async fn recover_copies(&self) -> Result<BTreeMap<String, CopyLocation>, String> {
-        let (storage, mut locations) = (&self.storage, BTreeMap::new());
-        let volumes = storage.volumes().await.map_err(|error| error.sentence())?;
-        let copies = volumes.iter().filter(|volume| volume.key == KEY);
-        for name in copies.filter_map(|volume| name_of(&volume.name)) {
-            let _guard = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
-            let Some(location) = CopyLocation::find(storage, name).await? else { continue };
-            // One damaged copy must not hold up the other copies.
-            let Ok(Some(copy)) = location.complete().await.inspect_err(|error| log(error)) else {
-                continue;
-            };
-            let key = name.to_owned();
-            let is_done =
-                move |core: &Core| is_promoted(core, &copy) && !reported(core).contains_key(&key);
-            let is_done = self.core.query(is_done).await.map_err(|error| error.message)?;
-            if is_done && location.present().await == Ok(None) {
-                self.local_host().remove_copy(name).await.map_err(|failure| failure.reason)?;
-            } else {
-                locations.insert(name.to_owned(), location);
-            }
+    /// Completes what the last agent left unfinished. Returns the complete copies.
+    async fn recover_copies(&self) -> Result<BTreeMap<String, CopyLocation>, Failure> {
+        let mut locations = BTreeMap::new();
+        for name in copies::recover(&self.local_host()).await? {
+            locations.extend(CopyLocation::find(&self.storage, &name).await?.map(|it| (name, it)));
         }
         Ok(locations)
     }
 
-    /// Reports only those parts of a copy that are on the disk. Asks Docker only if something has changed.
+    /// Corrects the record of a copy. Uses the cached location first, so that Docker is only asked after a change.
     async fn refresh_record(
         &self,
         name: &str,
-        reported: Option<&StandbyCopy>,
+        record: Option<&StandbyCopy>,
         locations: &mut BTreeMap<String, CopyLocation>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         if let Some(location) = locations.get(name)
-            && is_reported(location.present().await?.as_ref(), reported)
+            && copies::matches_record(location.present().await?.as_ref(), record)
             && tokio::fs::try_exists(&location.root).await.unwrap_or(false)
         {
             return Ok(());
         }
-        let Ok(_guard) = self.mover.try_lock(name) else { return Ok(()) };
-        let Some(location) = CopyLocation::find(&self.storage, name).await? else {
-            self.report_copy(name, None).await?;
-            locations.remove(name);
-            return Ok(());
+        copies::refresh(&self.local_host(), name).await?;
+        match CopyLocation::find(&self.storage, name).await? {
+            Some(location) => locations.insert(name.to_owned(), location),
+            None => locations.remove(name),
         };
-        let present = location.present().await?;
-        locations.insert(name.to_owned(), location);
-        // A takeover that was interrupted has renamed some parts, and needs the record to continue.
-        if let Some(copy) = reported.cloned()
-            && self
-                .core
-                .query(move |core| is_promoted(core, &copy))
-                .await
-                .map_err(|error| error.message)?
-        {
-            return Ok(());
-        }
-        self.report_copy(name, present).await
-    }
-
-    /// Corrects the record of a copy by its state on the disk.
-    pub(super) async fn report_copy(
-        &self,
-        name: &str,
-        stored: Option<StandbyCopy>,
-    ) -> Result<(), String> {
-        let known = self.core.query(reported).await.map_err(|error| error.message)?.remove(name);
-        if is_reported(stored.as_ref(), known.as_ref()) {
-            return Ok(());
-        }
-        let volumes = stored.as_ref().map(|copy| &copy.volumes);
-        tracing::warn!(copy = name, found = ?volumes, "a standby copy differs from its record");
-        match stored {
-            Some(copy) => self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await,
-            None => self.commit(StandbyEvent::Removed(name.to_owned())).await,
-        }
+        Ok(())
     }
 
     /// Reports that the updates of a copy keep failing, so that another host is tried, or that they no longer do.
@@ -365,29 +258,11 @@ impl Cluster {
         let is_reported = move |core: &Core| {
             core.state().standbys_of(core.me()).is_some_and(|own| own.stalled.contains_key(&key))
         };
-        if self
-            .core
-            .query(is_reported)
-            .await
-            .is_ok_and(|is_reported| is_reported != reason.is_some())
-            && let Err(reason) = self.commit(StandbyEvent::Stalled(name.to_owned(), reason)).await
-        {
-            log(&reason);
+        let host = self.local_host();
+        if host.query(is_reported).await == Ok(reason.is_none()) {
+            log(host.report(StandbyEvent::Stalled(name.to_owned(), reason)).await);
         }
     }
-
-    async fn commit(&self, event: StandbyEvent) -> Result<(), String> {
-        let noted = self.core.commit(Event::Standby(Box::new(event))).await;
-        noted.map_err(|error| error.message)
-    }
-}
-
-/// Returns true if a record describes a stored copy. Updates without changes only advance the time in the record.
-fn is_reported(stored: Option<&StandbyCopy>, reported: Option<&StandbyCopy>) -> bool {
-    let key =
-        |copy: &StandbyCopy| (copy.volumes.clone(), copy.from.clone(), copy.number, copy.sequence);
-    stored.map(key) == reported.map(key)
-        && stored.map(|copy| copy.at) <= reported.map(|copy| copy.at)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! One update of a standby copy on this host.
+//! Transfers the files for one [update](muster_data_steps::update) of a standby copy on this host.
 //!
 //! Most data is transferred while services run. They are paused only for the last changes, and not at all if there are
-//! none. An update that fails leaves the last copy as it is.
+//! none.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,15 +13,14 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
 
-use super::preserve::{has_started_over, preserve};
 use crate::cluster::Cluster;
 use crate::rpc::{PauseStatus, StreamHeader, encode};
-use crate::volumes::commit;
-use muster_logic::core::StandbyEvent;
+use muster_data_steps::update::{self, Fetched, Transfer};
 use muster_logic::volumes::standby::work::Order;
 use muster_model::{Failure, Liveness, StandbyCopy, WallSeconds};
-use muster_storage::aside::{Reason, set_folder_aside};
+use muster_storage::aside;
 use muster_storage::copies::{CopyLocation, blocking};
+use muster_storage::logs::LogEnds;
 use muster_swarm::{RecvStream, SendStream};
 
 /// Once a pass has copied less than this, services can be paused, because little is left to copy.
@@ -62,14 +61,24 @@ struct Update<'u> {
     cluster: &'u Cluster,
     order: &'u Order,
     location: CopyLocation,
+    /// The result of the last update.
+    baseline: Option<&'u Baseline>,
     /// `None` until there are changes.
     journal: Option<Journal>,
     /// `None` if the other host is too old for it.
     session: Option<Session>,
     /// The parts as they were when the update began.
     marks: Vec<(PathBuf, Mark)>,
+    /// The logs as they were when the update began.
+    log_ends: LogEnds,
+    positions: Vec<Position>,
     /// The result so far.
     copy: StandbyCopy,
+    /// The state on the disk, once that is up to date.
+    stored: Option<StandbyCopy>,
+    started: Instant,
+    /// The time of the fetched data.
+    taken: Instant,
 }
 
 /// Updates a copy, and reports it. Returns the baseline for the next update, and the time of the data.
@@ -79,62 +88,94 @@ pub(super) async fn run(
     order: &Order,
     baseline: Option<Baseline>,
 ) -> Result<(Baseline, Instant), UpdateError> {
-    let _guard = cluster.mover.try_lock(&order.name)?;
-    // A part that was set aside is missing from the next attempt, so the loop ends.
-    loop {
-        if let Some(updated) = attempt(cluster, order, baseline.as_ref()).await? {
-            return Ok(updated);
+    let open = || Update::open(cluster, order, baseline.as_ref());
+    let Update { stored, positions, copy, taken, .. } =
+        update::run(&cluster.local_host(), order, open).await?;
+    Ok(((stored.unwrap_or(copy), positions), taken))
+}
+
+impl Transfer for Update<'_> {
+    type Error = UpdateError;
+
+    async fn prepare(&mut self) -> Result<Option<StandbyCopy>, UpdateError> {
+        Ok(self.location.prepare().await?)
+    }
+
+    async fn fetch(&mut self, stored: Option<&StandbyCopy>) -> Result<Fetched, UpdateError> {
+        let location = self.location.clone();
+        self.log_ends = blocking(move || location.log_ends()).await?;
+        self.positions = self.create_parts(stored).await?;
+        let applies = |(state, _): &&Baseline| Some(state) == stored && self.has_same_source(state);
+        if let Some((_, known)) = self.baseline.filter(applies) {
+            self.positions.clone_from(known);
         }
+        self.collect_changes(stored).await?;
+        Ok(Fetched { copy: self.copy.clone(), has_changes: self.stored.is_none() })
+    }
+
+    async fn empties(&mut self, volume: &str) -> Result<bool, UpdateError> {
+        let part = self.location.part(volume);
+        Ok(self.with_journal(move |journal| journal.empties(&part)).await?)
+    }
+
+    async fn is_scratch(&mut self, volume: &str) -> Result<bool, UpdateError> {
+        Ok(aside::is_scratch(&self.cluster.storage, volume, self.location.part(volume)).await?)
+    }
+
+    async fn apply(&mut self, copy: &mut StandbyCopy) -> Result<(), UpdateError> {
+        if self.stored.is_none() {
+            self.apply_journal(StandbyCopy { size: self.size(), ..copy.clone() }).await?;
+        }
+        let CopyLocation { root, journal, .. } = self.location.clone();
+        let mut positions = std::mem::take(&mut self.positions);
+        let record = move || record_checksums(&root, &journal, &mut positions).map(|()| positions);
+        self.positions = blocking(record).await?;
+        copy.size = self.size();
+        let (name, sent, paused_ms) = (&self.order.name, copy.sent, copy.paused_ms);
+        let took = self.started.elapsed().as_millis();
+        let full_scan = self.positions.iter().find_map(|position| position.unwatched.as_deref());
+        tracing::info!(copy = name, sent, paused_ms, took, full_scan, "updated a standby copy");
+        Ok(())
+    }
+
+    async fn clean_up(&mut self, copy: StandbyCopy) -> Result<(), UpdateError> {
+        self.location.retain_folders(&self.cluster.storage, &self.order.volumes).await?;
+        let (location, ends) = (self.location.clone(), std::mem::take(&mut self.log_ends));
+        let active = self.cluster.sync.active_logs();
+        Ok(blocking(move || location.prune_logs(&copy, &ends, &active)).await?)
     }
 }
 
-/// Like [`run`], but returns `None` if it has set a part aside instead.
-async fn attempt(
-    cluster: &Cluster,
-    order: &Order,
-    baseline: Option<&Baseline>,
-) -> Result<Option<(Baseline, Instant)>, UpdateError> {
-    let (storage, start) = (&cluster.storage, Instant::now());
-    let location = CopyLocation::create(storage, order.app.as_str(), &order.name).await?;
-    location.check_disks(storage, &order.volumes).await?;
-    let mut stored = location.prepare().await?;
-    for volume in &order.leftovers {
-        let (part, now) = ((volume.as_str(), location.part(volume)), cluster.core.now().wall);
-        set_folder_aside(storage, part, Reason::AppDown, now).await?;
-        stored = location.prepare().await?;
+impl<'u> Update<'u> {
+    async fn open(
+        cluster: &'u Cluster,
+        order: &'u Order,
+        baseline: Option<&'u Baseline>,
+    ) -> Result<Self, UpdateError> {
+        let (storage, started) = (&cluster.storage, Instant::now());
+        let location = CopyLocation::create(storage, order.app.as_str(), &order.name).await?;
+        location.check_disks(storage, &order.volumes).await?;
+        Ok(Self {
+            cluster,
+            order,
+            location,
+            baseline,
+            journal: None,
+            session: None,
+            marks: Vec::new(),
+            log_ends: LogEnds::default(),
+            positions: Vec::new(),
+            copy: order.copy_at(WallSeconds(0)),
+            stored: None,
+            started,
+            taken: started,
+        })
     }
-    cluster.report_copy(&order.name, stored.clone()).await?;
-    let Order { volumes, from, number, logs, .. } = order.clone();
-    let copy = StandbyCopy { logs, ..StandbyCopy::new(volumes, from, WallSeconds(0), number) };
-    let at = location.clone();
-    let log_ends = blocking(move || at.log_ends()).await?;
-    let mut update =
-        Update { cluster, order, location, journal: None, session: None, marks: Vec::new(), copy };
-    let mut positions = update.create_parts(stored.as_ref()).await?;
-    if let Some((_, known)) = baseline
-        .filter(|(state, _)| Some(state) == stored.as_ref() && update.has_same_source(state))
-    {
-        positions.clone_from(known);
-    }
-    let Some(((stored, mut positions), taken)) = update.transfer(stored, positions).await? else {
-        return Ok(None);
-    };
-    let Update { mut copy, location, .. } = update;
-    let CopyLocation { root, journal, .. } = location.clone();
-    let record = move || record_checksums(&root, &journal, &mut positions).map(|()| positions);
-    let baseline = (stored, blocking(record).await?);
-    copy.size = copy.size.max(baseline.1.iter().map(|position| position.size).sum());
-    let (sent, paused_ms, took) = (copy.sent, copy.paused_ms, start.elapsed().as_millis());
-    let full_scan = baseline.1.iter().find_map(|position| position.unwatched.as_deref());
-    tracing::info!(copy = order.name, sent, paused_ms, took, full_scan, "updated a standby copy");
-    commit(&cluster.core, StandbyEvent::Copied(order.name.clone(), copy.clone())).await?;
-    location.retain_folders(storage, &order.volumes).await?;
-    let active = cluster.sync.active_logs();
-    blocking(move || location.prune_logs(&copy, &log_ends, &active)).await?;
-    Ok(Some((baseline, taken)))
-}
 
-impl Update<'_> {
+    fn size(&self) -> u64 {
+        self.copy.size.max(self.positions.iter().map(|position| position.size).sum())
+    }
+
     /// Returns true if a stored copy is of the same volumes on the same host.
     fn has_same_source(&self, stored: &StandbyCopy) -> bool {
         let Order { volumes, from, number, .. } = self.order;
@@ -170,34 +211,31 @@ impl Update<'_> {
         Ok(positions)
     }
 
-    async fn transfer(
-        &mut self,
-        stored: Option<StandbyCopy>,
-        mut positions: Vec<Position>,
-    ) -> Result<Option<(Baseline, Instant)>, UpdateError> {
+    /// Receives the changes into the journal, or finds that the stored copy needs none.
+    async fn collect_changes(&mut self, stored: Option<&StandbyCopy>) -> Result<(), UpdateError> {
         // Other logs have to be noted on the disk, even if no file has changed.
-        let complete =
-            stored.as_ref().filter(|it| self.has_same_source(it) && it.logs == self.order.logs);
+        let complete = stored.filter(|it| self.has_same_source(it) && it.logs == self.order.logs);
         let mut attempts = 1;
-        let taken = loop {
-            let (send, receive) =
-                self.open(StreamHeader::Changes { volumes: self.order.volumes.clone() }).await?;
+        loop {
+            let header = StreamHeader::Changes { volumes: self.order.volumes.clone() };
+            let (send, receive) = self.connect(header).await?;
             let (link, known) =
-                ((SyncIoBridge::new(receive), SyncIoBridge::new(send)), positions.clone());
+                ((SyncIoBridge::new(receive), SyncIoBridge::new(send)), self.positions.clone());
             self.session = blocking(move || Session::open(link, known)).await?;
-            let checked = Instant::now();
+            self.taken = Instant::now();
             let is_current = self.early_passes(complete.is_some()).await?;
             self.check_room().await?;
             if let Some(session) = &self.session {
-                positions.clone_from(&session.positions);
+                self.positions.clone_from(&session.positions);
                 if let Some(stored) = complete.filter(|_| is_current) {
                     self.copy.at = WallSeconds(session.checked_at());
-                    (self.copy.sequence, self.copy.ids) = (stored.sequence, stored.ids.clone());
-                    return Ok(Some(((stored.clone(), positions), checked)));
+                    self.copy.ids.clone_from(&stored.ids);
+                    (self.stored, self.session) = (Some(stored.clone()), None);
+                    return Ok(());
                 }
             }
-            let paused = Instant::now();
-            let Err(reason) = self.final_pass().await else { break paused };
+            self.taken = Instant::now();
+            let Err(reason) = self.final_pass().await else { return Ok(self.check_room().await?) };
             // A takeover from a host that has failed waits for this update to end.
             let from = self.order.from.clone();
             let liveness = self.cluster.core.query(move |core| core.view().liveness(&from)).await;
@@ -206,27 +244,21 @@ impl Update<'_> {
             }
             tracing::info!(copy = self.order.name, %reason, "trying again");
             attempts += 1;
-        };
-        self.check_room().await?;
-        if let Some(stored) = &stored {
-            if self.preserve(stored).await? {
-                return Ok(None);
-            }
-            self.copy.sequence = stored.sequence.saturating_add(1);
         }
-        let size = self.copy.size.max(positions.iter().map(|position| position.size).sum());
-        let stored = StandbyCopy { size, ..self.copy.clone() };
-        let journal = self.journal.take().ok_or_else(|| "bug: there is no journal".to_owned())?;
-        let marks = std::mem::take(&mut self.marks);
-        let (location, state, session) =
-            (self.location.clone(), stored.clone(), self.session.take());
+    }
+
+    async fn apply_journal(&mut self, state: StandbyCopy) -> Result<(), String> {
+        let journal = self.journal.take().ok_or("bug: there is no journal")?;
+        let (location, marks) = (self.location.clone(), std::mem::take(&mut self.marks));
         let unknown = marks.iter().map(|(part, _)| Position::new(part.clone())).collect();
-        let apply = move || location.apply(journal, &state, &marks);
+        let (next, session) = (state.clone(), self.session.take());
+        let apply = move || location.apply(journal, &next, &marks);
         let finish = move || match session {
             Some(session) => session.finish(apply),
             None => apply().map(|()| unknown),
         };
-        Ok(Some(((stored, blocking(finish).await?), taken)))
+        (self.positions, self.stored) = (blocking(finish).await?, Some(state));
+        Ok(())
     }
 
     /// Fails if the copy, with the changes so far, could not take over because a mount point is too small for it.
@@ -239,24 +271,6 @@ impl Update<'_> {
             self.cluster.storage.check_room(volume, move || size).await?;
         }
         Ok(())
-    }
-
-    /// Sets aside the parts that the journal would empty or replace with other data. Returns true if there were any.
-    async fn preserve(&mut self, stored: &StandbyCopy) -> Result<bool, UpdateError> {
-        let (cluster, order, mut has_changed) = (self.cluster, self.order, false);
-        for volume in stored.volumes.intersection(&order.volumes) {
-            let part = self.location.part(volume);
-            if has_started_over(volume, stored, &self.copy)
-                || self.with_journal(move |journal| journal.empties(&part)).await?
-            {
-                let now = cluster.core.now().wall;
-                has_changed |= preserve(&cluster.storage, &self.location, volume, now).await?;
-            }
-        }
-        if has_changed {
-            cluster.observer.observe().await;
-        }
-        Ok(has_changed)
     }
 
     /// Collects changes while services run. Returns true if a complete copy needs none.
@@ -283,7 +297,7 @@ impl Update<'_> {
     async fn final_pass(&mut self) -> Result<(), UpdateError> {
         self.with_journal(Journal::restart).await?;
         let header = StreamHeader::Pause { volumes: self.order.volumes.clone(), with_ids: true };
-        let (mut send, receive) = self.open(header).await?;
+        let (mut send, receive) = self.connect(header).await?;
         let mut notes = BufReader::new(receive).lines();
         let mut status = read_status(&mut notes).await?;
         if let PauseStatus::Ids(ids) = status {
@@ -364,7 +378,7 @@ impl Update<'_> {
         result.map_err(|error| error.to_string())
     }
 
-    async fn open(&mut self, header: StreamHeader) -> Result<(SendStream, RecvStream), String> {
+    async fn connect(&mut self, header: StreamHeader) -> Result<(SendStream, RecvStream), String> {
         let opened =
             self.cluster.transport.open(&self.order.from, self.order.address, encode(&header));
         opened.await.map_err(|error| error.to_string())

@@ -1,0 +1,69 @@
+//! Takeovers of the same data on the two sides of a partition.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Action, App, FOLDER, Hosts, Model, Setup, Shared};
+
+/// Long enough for a failover.
+const RECOVERY_TIME: Duration = Duration::from_secs(45);
+/// Resolution of the search for the moment of a takeover.
+const STEP: Duration = Duration::from_millis(100);
+
+/// Cuts off the standby host with this index, where the leader app goes down, so that the other app plans the takeover.
+/// Once the partition is over, both apps run on one host, and the other side's files have been set aside.
+pub(crate) fn one_takeover_wins(index: usize) {
+    let mut model =
+        Model::launch(Setup { hosts: Hosts::TwoCopies, shared: Shared::Folder }, 1, true);
+    let has_copy = |host: &usize| !model.world.contents.copied(*host, FOLDER).is_empty();
+    let keepers = Vec::from_iter(model.members().filter(has_copy));
+    let (isolated, connected) = (keepers[index], keepers[1 - index]);
+    model.take((0, Action::Isolate(isolated), 0));
+    model.take((0, Action::PowerOffOwner, 10_000)).expect("the apps run");
+    model.take((isolated, Action::Down(App::Shop), 2_000)).expect("the app runs");
+    for host in [isolated, connected] {
+        model.request_promotion(host).expect("it has a standby copy");
+    }
+    model.advance(Duration::from_secs(5));
+    let plans = keepers.iter().flat_map(|host| model.core(*host).state().plans());
+    let planners = plans.filter(|plan| plan.takeovers.contains_key(FOLDER)).map(|plan| &plan.app);
+    assert_eq!(BTreeSet::from_iter(planners).len(), 2, "one app has planned both takeovers");
+
+    model.take((0, Action::Heal, 20_000));
+    model.take((connected, Action::Up(App::Shop, 1), 0)).expect("its data has one owner");
+    model.advance(RECOVERY_TIME);
+    let owner = model.owner().expect("a host has the data");
+    for name in model.setup.data() {
+        assert!(model.world.is_mounted(owner, name), "`{name}` is not in use on the winner");
+        let originals = model.members().filter(|host| model.world.has_volume(*host, name));
+        assert_eq!(Vec::from_iter(originals), [owner], "hosts with `{name}`");
+    }
+}
+
+/// Cuts each surviving host off at several moments just before the takeover is due. One of them is the coordinator, which
+/// must not plan a takeover that the majority has not heard of.
+pub(crate) fn isolated_coordinator_plans_no_takeover() {
+    let setup = Setup { hosts: Hosts::Auto(5), shared: Shared::Volume };
+    let has_takeover = |model: &Model, host: usize| {
+        model.core(host).state().plans().any(|plan| !plan.takeovers.is_empty())
+    };
+    let fail = || {
+        let mut model = Model::launch(setup, 1, false);
+        let survivors = model.world.others(model.owner().expect("the app runs"));
+        model.take((0, Action::PowerOffOwner, 15_000)).expect("the app runs");
+        (model, survivors)
+    };
+    let (mut model, survivors) = fail();
+    let mut due = Duration::ZERO;
+    while !survivors.iter().any(|host| has_takeover(&model, *host)) {
+        assert!(due < RECOVERY_TIME, "nothing has failed over");
+        model.world.run_for(STEP);
+        due += STEP;
+    }
+    for (host, n_steps) in survivors.iter().flat_map(|host| [2, 4, 8].map(|n| (*host, n))) {
+        let (mut model, _) = fail();
+        model.world.run_for(due - STEP * n_steps);
+        model.take((0, Action::Isolate(host), 10_000));
+        assert!(!has_takeover(&model, host), "host {host} planned alone, {n_steps} steps early");
+    }
+}
