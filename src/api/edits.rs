@@ -39,12 +39,12 @@ pub fn with_origin(revision: Revision, command: &str, at: WallSeconds) -> Revisi
 
 /// # Errors
 ///
-/// If the app is being removed.
+/// If the app is down.
 pub fn check_running(revision: &Revision) -> Result<(), ApiError> {
     if revision.intent == Intent::Run {
         return Ok(());
     }
-    Err(ApiError::user(format!("app `{}` is being removed", revision.app))
+    Err(ApiError::user(format!("app `{}` is down", revision.app))
         .hint("run it again with `muster up`"))
 }
 

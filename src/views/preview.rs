@@ -15,6 +15,7 @@ use muster_logic::plan::plan;
 use muster_logic::plan::reload::{differs_in_files, reload_of};
 use muster_logic::revisions::next;
 use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::owner_after_takeover;
 use muster_logic::volumes::moves::ordered;
 use muster_model::{
     AppName, Assignment, Intent, Plan, ReplicaId, Revision, RevisionId, SealedRevision,
@@ -313,7 +314,9 @@ fn objects(view: &ClusterView<'_>, old: Option<&Revision>, new: &Revision) -> Ve
     let mut changes = Vec::new();
     for (subject, volume) in &after {
         if !before.contains_key(subject) && volume.as_ref().is_none_or(|it| !known.contains(it)) {
-            let exists = volume.as_ref().is_some_and(|name| view.volume_host(name).is_some());
+            let exists = volume.as_ref().is_some_and(|name| {
+                view.volume_host(name).or(owner_after_takeover(view, name)).is_some()
+            });
             let reason = if exists { "exists; its data is kept" } else { "new" };
             changes.push(change(Action::Create, subject, reason));
         }

@@ -244,7 +244,7 @@ impl Agent {
         let asides = aside::list(&self.storage).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
-            let VolumeUsers { apps, host, is_orphaned, .. } =
+            let VolumeUsers { apps, host, is_orphaned, has_diverged: diverged, .. } =
                 needed.get(&volume.name).cloned().unwrap_or_default();
             let remote_host = host.filter(|host| *host != cluster.host);
             let used_on = remote_host.map(|host| names.get(&host).cloned().unwrap_or_default());
@@ -261,7 +261,7 @@ impl Agent {
             let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
             let about = missing.get(&volume.name).cloned().or(about);
             let folder = stand_ins.get(&volume.name).cloned();
-            VolumeView { volume, apps, used_on, spare, about, folder, damaged }
+            VolumeView { volume, apps, used_on, diverged, spare, about, folder, damaged }
         };
         Ok(volumes.into_iter().map(view).collect())
     }
@@ -316,7 +316,7 @@ impl Agent {
                 view.volume.app.as_ref().is_some_and(|app| app.as_str() != EXTERNAL_OWNER)
                     && !view.spare
                     && view.about.is_none()
-                    && (view.folder.is_none() || view.used_on.is_some());
+                    && (view.folder.is_none() || view.used_on.is_some() && !view.diverged);
             let is_at_risk = uses.get(&view.volume.name).is_some_and(|users| users.is_at_risk);
             // Docker Compose may have created the volume, before muster took over the app.
             let is_old_copy = view.used_on.is_some();

@@ -164,6 +164,9 @@ pub struct VolumeView {
     /// The host whose copy these apps use, if it is not this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_on: Option<String>,
+    /// Whether the volume may have files that the copy on `used_on` lacks, as on a removed host that has joined again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub diverged: bool,
     /// Whether the volume belongs to a replica that its service no longer has. The replica gets the volume back if the
     /// service is scaled up again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

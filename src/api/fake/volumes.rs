@@ -21,11 +21,7 @@ fn volume(name: &str, container: Option<&str>) -> VolumeView {
     VolumeView {
         apps: container.iter().map(|_| "shop".into()).collect(),
         volume,
-        used_on: None,
-        spare: false,
-        about: None,
-        folder: None,
-        damaged: false,
+        ..VolumeView::default()
     }
 }
 

@@ -174,7 +174,7 @@ impl Fence {
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
                 continue;
             } else {
-                self.reason(guard)
+                self.reason(now, membership, guard)
             };
             item.keep_stopped(Some(self.timeouts().stop_secs));
             item.kept_out = Some(reason);
@@ -196,10 +196,16 @@ impl Fence {
     }
 
     /// Returns why a replica may not write without contact.
-    fn reason(&self, guard: &Guard) -> &'static str {
+    fn reason(&self, now: Moment, membership: &Membership, guard: &Guard) -> &'static str {
+        let is_recent = |last: Moment| now.since(last) < self.timeouts().contact;
+        let reaches_all =
+            membership.members().values().all(|it| it.answered.is_some_and(is_recent));
         match (self.quorum_since.is_some(), guard.is_shared) {
             (true, true) => "checking that no other host has taken over",
             (true, false) => "checking that no other host has taken over its volume",
+            (false, _) if reaches_all && !self.former.is_empty() => {
+                "waiting up to 30 s for the removal of a host to take effect"
+            }
             (false, _) if self.peer.is_some() => {
                 "waiting for the other host, which may have taken over: the witness is unreachable or \
                  grants no lease"

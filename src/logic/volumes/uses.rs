@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::handover::{Handover, awaits_takeover, handover, moved_to};
+use super::handover::{Handover, awaits_takeover, handover, moved_to, owner_after_takeover};
 use super::moves::{self, Move};
 use super::snapshots::sources::mounts;
 pub use crate::deprecated::uses::*;
@@ -25,6 +25,9 @@ pub struct VolumeUsers {
     pub is_orphaned: bool,
     /// Whether the copy on this host may have data that exists nowhere else, although apps do not use it.
     pub is_at_risk: bool,
+    /// Whether the apps use another host's copy, which this host did not hand over. This host's copy may be the newer one,
+    /// as on a removed host that has joined again.
+    pub has_diverged: bool,
 }
 
 /// Returns how running apps use volumes, by their name on this host.
@@ -61,7 +64,7 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
                     continue;
                 }
                 let current = current_host(view, &name, pinned, &moving).cloned();
-                let VolumeUsers { apps, host, is_orphaned, is_at_risk } =
+                let VolumeUsers { apps, host, is_orphaned, is_at_risk, .. } =
                     needed.entry(name).or_default();
                 *is_at_risk |=
                     current.as_ref().is_some_and(|host| view.liveness(host) != Liveness::Alive);
@@ -91,20 +94,35 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
         if !owners.is_empty() {
             users.apps = owners.into_iter().map(|owner| owner.app.clone()).collect();
         }
-        // Unless the volume was handed over, a second copy may be the newer one, as on a removed host that has joined
-        // again.
         let is_elsewhere = users.host.as_ref().is_some_and(|host| host != view.me);
-        users.is_at_risk |= is_elsewhere && !moved.contains_key(name);
+        users.has_diverged = is_elsewhere && !moved.contains_key(name);
+        users.is_at_risk |= users.has_diverged;
     }
-    for (name, host) in moved {
-        let (is_at_risk, host) = (view.liveness(host) != Liveness::Alive, Some(host.clone()));
-        all.entry(name.clone()).or_insert(VolumeUsers {
-            host,
-            is_at_risk,
-            ..VolumeUsers::default()
-        });
+    let moved = moved.into_iter().map(|(name, host)| (name.clone(), host.clone(), false));
+    let idle = idle_elsewhere(view).into_iter().map(|(name, host)| (name, host, true));
+    for (name, host, has_diverged) in moved.chain(idle) {
+        // Otherwise, `prune` removes all copies together, so that the app cannot start on an old one.
+        let is_at_risk = view.liveness(&host) != Liveness::Alive;
+        let users = VolumeUsers { is_at_risk, has_diverged, ..VolumeUsers::default() };
+        all.entry(name).or_insert(VolumeUsers { host: Some(host), ..users });
     }
     all
+}
+
+/// Returns the volumes of this host that down apps would look for on another host, with that host.
+fn idle_elsewhere(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
+    let mut hosts: BTreeMap<String, BTreeSet<HostId>> = BTreeMap::new();
+    for last in super::down_apps(view) {
+        let all = locations_of(view, &last.app).into_iter().filter(|(name, _)| {
+            view.has_volume(view.me, name) && !is_path_name(name) && mounts(last, name)
+        });
+        for (name, host) in all {
+            let host = owner_after_takeover(view, &name).cloned().unwrap_or(host);
+            hosts.entry(name).or_default().insert(host);
+        }
+    }
+    hosts.retain(|_, all| !all.contains(view.me));
+    hosts.into_iter().filter_map(|(name, mut all)| Some((name, all.pop_first()?))).collect()
 }
 
 /// Returns true if running apps use this host's copy of a volume, so that a move to this host must leave it in place.

@@ -5,6 +5,8 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::format::{Format, fields};
 use super::scalars::{DURATION, boolean, choice, integer, scalar, schema};
 use crate::verdict::{Notes, Verdict};
@@ -49,7 +51,19 @@ pub(crate) fn volume_rules(
     key: &str,
     notes: &mut Notes,
 ) -> Option<StandbyRules> {
-    FORMAT.read(&format!("volumes.{key}.{KEY}"), project.volumes.get(key)?.other.get(KEY)?, notes)
+    read(&format!("volumes.{key}.{KEY}"), project.volumes.get(key)?.other.get(KEY)?, notes)
+}
+
+fn read(key: &str, value: &Value, notes: &mut Notes) -> Option<StandbyRules> {
+    if value.is_null() {
+        notes.add(
+            key.to_owned(),
+            Verdict::Ignored,
+            "it is empty, so it asks for no copies",
+            "set it to `true`",
+        );
+    }
+    FORMAT.read(key, value, notes)
 }
 
 /// Returns the choices of bind mounts by path, and the volumes with `x-standby: false`.
@@ -86,7 +100,7 @@ pub(crate) fn choices(
             let choice = match value.as_bool() {
                 Some(true) => Some(DataChoice::Include),
                 Some(false) => Some(DataChoice::Exclude),
-                None => FORMAT.read(&key, value, notes).map(DataChoice::Rules),
+                None => read(&key, value, notes).map(DataChoice::Rules),
             };
             if choice
                 .is_some_and(|choice| *choices.entry(clean_path(path)).or_insert(choice) != choice)
@@ -127,6 +141,13 @@ mod tests {
             assert_eq!(FORMAT.parse(KEY, &value).0, Some(rules));
         }
         assert_eq!(FORMAT.parse(KEY, &json!(false)), (None, Vec::new()));
+    }
+
+    #[test]
+    fn empty_value_is_reported() {
+        let mut notes = Notes::default();
+        assert_eq!(read(KEY, &Value::Null, &mut notes), None);
+        assert!(format!("{notes:?}").contains("it is empty"), "{notes:?}");
     }
 
     #[test]

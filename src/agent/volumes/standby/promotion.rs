@@ -12,6 +12,7 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::snapshots::sources::mounts;
+use muster_logic::volumes::standby::health::Shortage;
 use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::work::is_superseded;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
@@ -260,6 +261,10 @@ pub(crate) fn advice(
             // Any host may get the volume.
             None => (view.hosts.len().saturating_sub(1), view.hosts.len()),
         };
+        if let Some(shortage) = Shortage::of(&group, keeping) {
+            let hint = Some(Shortage::REMEDY.to_owned());
+            all.push(Advice { message: shortage.to_string(), hint });
+        }
         if keeping == 0 {
             let message = format!("no other host can keep a copy of volume `{name}`");
             let hint = Some("add a host that can run its services".to_owned());

@@ -72,7 +72,7 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
     let client = context.client();
     let preview = RemoveVolumes { dry_run: true, ..request.clone() };
     let plan = client.remove_volumes(&preview).await?;
-    let Contents { current, moved_copies, last_copies } =
+    let Contents { current, moved_copies, last_copies, diverged } =
         Contents::of(&plan, &client.volumes().await?);
     let only_copies = (!moved_copies.is_empty())
         .then(|| format!("name only its local copies: {}", show::quoted_list(&moved_copies)));
@@ -109,6 +109,12 @@ async fn remove(request: RemoveVolumes, options: &Options, context: &Context) ->
             show::quoted_list(&last_copies)
         ));
     }
+    if !diverged.is_empty() {
+        context.printer.warn(&format!(
+            "this deletes old data that may have files which the current data lacks: {}",
+            show::quoted_list(&diverged)
+        ));
+    }
     if options.dry_run {
         return finish(&plan, "would remove", context).map(|()| Outcome::Done);
     }
@@ -140,6 +146,8 @@ struct Contents {
     moved_copies: Vec<String>,
     /// Copies that moves have left, if the host with the current data is silent.
     last_copies: Vec<String>,
+    /// Copies that the current data is not known to descend from.
+    diverged: Vec<String>,
 }
 
 impl Contents {
@@ -158,6 +166,7 @@ impl Contents {
                 .any(|(_, it)| it.volume.name == *name && it.used_on.as_ref() == Some(host));
             let is_of_app = app.as_ref().is_some_and(|app| !is_helper(app));
             match &view.used_on {
+                Some(_) if view.diverged => contents.diverged.push(format!("{host}:{name}")),
                 Some(used_on) if is_planned(used_on, name) => {
                     contents.moved_copies.push(format!("{host}:{name}"));
                 }
@@ -224,8 +233,10 @@ mod tests {
         let volumes = vec![from_value(json!({"host": "h1", "volume": "db"})).unwrap()];
         let plan = VolumesRemoved { volumes, silent: Vec::new() };
         assert_eq!(Contents::of(&plan, &all), Contents::default());
-        let without_new_host = ClusterVolumes { hosts: all.hosts[..1].to_vec(), ..all };
+        let mut without_new_host = ClusterVolumes { hosts: all.hosts[..1].to_vec(), ..all };
         assert_eq!(Contents::of(&plan, &without_new_host).last_copies, ["h1:db"]);
+        without_new_host.hosts[0].volumes[0].diverged = true;
+        assert_eq!(Contents::of(&plan, &without_new_host).diverged, ["h1:db"]);
     }
 
     #[test]

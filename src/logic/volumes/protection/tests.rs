@@ -311,6 +311,23 @@ fn listing_names_the_app_that_mounts_data() {
 }
 
 #[test]
+fn listing_tells_an_old_volume_from_the_one_that_a_down_app_would_use() {
+    let mut cluster = Cluster::new(2);
+    cluster.add_volume(2, "shop_data");
+    cluster.deploy(revision(1, &[("db", mounting(&[volume("data")]))]));
+    cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
+    cluster.settle();
+    cluster.add_volume(1, "shop_data");
+    let listed = |cluster: &Cluster| {
+        let users = cluster.look(local_uses).remove("shop_data").unwrap();
+        (users.host, users.has_diverged, users.is_at_risk)
+    };
+    assert_eq!(listed(&cluster), (Some(host(2)), true, false));
+    cluster.kill(2);
+    assert_eq!(listed(&cluster), (Some(host(2)), true, true));
+}
+
+#[test]
 fn app_that_is_down_never_blocks_a_running_one() {
     let cluster = with_shop_down(&[volume("db"), bind("/media")]);
     assert_eq!(copied(&cluster, &[]), DATA);

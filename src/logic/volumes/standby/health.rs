@@ -26,6 +26,38 @@ pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
     all_groups(view).filter_map(|(app, group)| check_group(view, app, &group, now)).collect()
 }
 
+/// Volumes that ask for more standby copies than there are hosts to keep them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("volume `{volume}` should have {n_wanted} standby copies, but can only have {n_possible}")]
+pub struct Shortage {
+    /// The first of the volumes that are copied together.
+    pub volume: String,
+    /// The number of copies in the rules.
+    pub n_wanted: u32,
+    /// The number of hosts that can keep one.
+    pub n_possible: usize,
+}
+
+impl Shortage {
+    /// What a user can do.
+    pub const REMEDY: &str = "add a host that can run its services, or ask for fewer copies";
+
+    /// Returns the shortage of a group. Having no host at all is [`Overdue`] instead.
+    pub fn of(group: &Group, n_possible: usize) -> Option<Self> {
+        let (volume, n_wanted) = (group.name().to_owned(), group.rules.copies);
+        let is_short = u32::try_from(n_possible).is_ok_and(|n| (1..n_wanted).contains(&n));
+        is_short.then_some(Self { volume, n_wanted, n_possible })
+    }
+}
+
+/// Returns the shortages of all running apps.
+pub fn shortages(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Shortage> {
+    let shortage = |((revision, plan), group): ((&SealedRevision, &Plan), Group)| {
+        Shortage::of(&group, keepers(view, (revision, &group), group.host(&plan.pins)?, now).len())
+    };
+    all_groups(view).filter_map(shortage).collect()
+}
+
 /// Returns the volumes with `failover: auto` that no host could take over.
 pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
     let stuck = all_groups(view).filter(|((revision, plan), group)| {
@@ -161,6 +193,17 @@ mod tests {
     #[test]
     fn copy_without_an_eligible_host_is_overdue() {
         assert_eq!(overdue_copies(&cluster(1), 1_601), [(String::new(), None)]);
+    }
+
+    #[test]
+    fn second_copy_needs_a_third_host() {
+        for (n_hosts, expected) in [(1, None), (2, Some(1)), (3, None)] {
+            let (mut cluster, mut twice) = (cluster(n_hosts), shop(2, 1_000));
+            twice.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().copies = 2;
+            cluster.submit(twice);
+            let found = cluster.look(|view| shortages(view, WallSeconds(1_000))).pop();
+            assert_eq!(found.map(|it| it.n_possible), expected, "{n_hosts} hosts");
+        }
     }
 
     #[test]

@@ -185,7 +185,10 @@ fn local_copy(view: &VolumeView) -> Option<String> {
     }
     let is_idle = view.about.is_none() && view.volume.containers.is_empty();
     let host = view.used_on.as_ref().filter(|_| is_idle)?;
-    Some(format!("data moved to `{host}`"))
+    Some(match view.diverged {
+        true => format!("may differ from the current data on `{host}`"),
+        false => format!("data moved to `{host}`"),
+    })
 }
 
 /// Describes a volume that is neither the data of an app nor a complete copy of that.
