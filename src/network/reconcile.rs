@@ -62,8 +62,14 @@ pub(super) async fn run(
     let relays = Relays::new(supervisor);
     let mut network = Reconciler { tunnel_port, relays, ..Reconciler::default() };
     let (mut kernel, mut changed_at) = (KernelEvents::all(), Instant::now());
+    // The sender waits for each intent to be confirmed, even one that only undoes an intent that was skipped.
+    let mut is_unconfirmed = false;
     loop {
-        let wanted = intent.borrow_and_update().clone();
+        let wanted = {
+            let latest = intent.borrow_and_update();
+            is_unconfirmed |= latest.has_changed();
+            latest.clone()
+        };
         let is_stopping = announced.is_cancelled();
         if let Some(wanted) = wanted {
             let mut now =
@@ -80,6 +86,7 @@ pub(super) async fn run(
                     &applied,
                     Some(Applied { intent: wanted, own_addresses, yields_dns_port }),
                 );
+                applied.send_if_modified(|_| std::mem::take(&mut is_unconfirmed));
             }
         }
         let earliest = Instant::now() + RECONCILE_INTERVAL;
@@ -93,7 +100,7 @@ pub(super) async fn run(
         tokio::select! {
             // All branches are cancel-safe; see `changed`.
             changed = intent.changed() => match changed {
-                Ok(()) => changed_at = Instant::now(),
+                Ok(()) => (changed_at, is_unconfirmed) = (Instant::now(), true),
                 Err(_) => return,
             },
             Ok(()) = lent.changed() => changed_at = Instant::now(),

@@ -51,7 +51,8 @@ impl Core {
             let unchanged = apps.filter(|(app, hash)| input.apps.get(*app) == Some(hash));
             let (network, names) = self.derive_network(&unchanged.map(|(app, _)| app).collect());
             if self.network.as_deref() != Some(&network) && self.keep_rules_until.is_none() {
-                self.network = Some(Arc::new(network.clone()));
+                // Even if these rules are in place now, the kernel may be about to apply others that were sent since.
+                (self.network, self.in_place) = (Some(Arc::new(network.clone())), None);
                 out.push(Effect::Network(network));
             }
             if self.names.as_deref() != Some(&names) {
