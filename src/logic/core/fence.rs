@@ -6,20 +6,20 @@
 //! can take over by itself, they also stop when they lose contact to that majority, before the takeover can happen.
 //! With two hosts, a lease on the [witness](crate::volumes::witness) counts as contact.
 
+mod guard;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::shares::{terminating_writers, writer};
+use self::guard::{Guard, down_app_data, guard, mounts};
+use super::shares::terminating_writers;
 use crate::host::Desired;
 use crate::host::operation::Observation;
 use crate::membership::Membership;
 use crate::view::ClusterView;
-use crate::volumes::planned_data;
 use crate::volumes::shares::FAST_MEMBERS_MAX;
 use crate::volumes::standby::fallback::moving_groups;
-use crate::volumes::standby::{
-    Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, written_groups,
-};
+use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups};
 use crate::volumes::witness::{Leases, peer_of};
 use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, ReplicaId};
 
@@ -92,17 +92,6 @@ pub(super) struct Fence {
     pub(super) overdue: BTreeSet<ReplicaId>,
 }
 
-/// What is known about a volume that a replica writes to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Guard {
-    /// Whether another host may take over by itself.
-    is_auto: bool,
-    /// Whether the volume continues on another host.
-    is_elsewhere: bool,
-    /// Whether the volume is on a file server, and has no copies.
-    is_shared: bool,
-}
-
 impl Fence {
     /// Creates the state of an agent that has just started.
     pub(super) fn new(now: Moment) -> Self {
@@ -135,8 +124,9 @@ impl Fence {
         let absent = peer.filter(|peer| membership.liveness(peer) == Liveness::Dead);
         let unannounced =
             absent.map(|peer| leases.unannounced(view.state, peer)).unwrap_or_default();
+        let dormant = down_app_data(view);
         let guards: Vec<Option<Guard>> =
-            desired.iter().map(|item| guard(view, seen, item, &volumes)).collect();
+            desired.iter().map(|item| guard(view, seen, item, (&volumes, &dormant))).collect();
         // A host with copies tracks its contact in advance, so that a takeover need not wait for that contact.
         let has_copies = view.state.standbys_of(view.me).is_some_and(|own| !own.copies.is_empty());
         let terminating = terminating_writers(view, seen, desired);
@@ -351,51 +341,6 @@ fn arriving(view: &ClusterView<'_>) -> Vec<Group> {
     let sets = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.moves.sets);
     let all = sets.filter(|set| set.to == *view.me).flat_map(|set| moving_groups(view, set));
     all.filter(|group| group.rules.auto).collect()
-}
-
-/// Returns true if a replica mounts local data with a matching name.
-fn mounts(view: &ClusterView<'_>, item: &Desired<'_>, matches: impl Fn(&String) -> bool) -> bool {
-    let revision = view.state.revision(&item.assignment.replica.app, &item.assignment.revision);
-    revision.is_some_and(|own| {
-        planned_data(view, (own, &item.deployment), &item.assignment.replica.service)
-            .iter()
-            .any(|data| matches(&data.name))
-    })
-}
-
-/// Returns what is known about the data that a replica writes to, if another host could take it over.
-fn guard(
-    view: &ClusterView<'_>,
-    seen: &Observation,
-    item: &Desired<'_>,
-    fenced: &BTreeSet<String>,
-) -> Option<Guard> {
-    if writer(view, seen, item).is_some_and(|writer| writer.is_movable) {
-        return Some(Guard { is_auto: true, is_elsewhere: false, is_shared: true });
-    }
-    let app = &item.assignment.replica.app;
-    let written = written_groups(view, item.assignment, &item.deployment);
-    // Also fence replicas whose app has no standby rules for this data, or has just dropped its rules.
-    let is_unlisted = |name: &String| {
-        let own = view.state.revision(app, &item.assignment.revision).into_iter();
-        fenced.contains(name) && !own.flat_map(groups).any(|group| group.volumes.contains_key(name))
-    };
-    let unlisted = (!fenced.is_empty() && mounts(view, item, is_unlisted)).then_some(Guard {
-        is_auto: true,
-        is_elsewhere: false,
-        is_shared: false,
-    });
-    written.into_iter().fold(unlisted, |known: Option<Guard>, group| {
-        let mut places = group.volumes.keys().filter_map(|volume| takeover_host(view, app, volume));
-        let is_elsewhere = places.any(|host| host != view.me);
-        Some(Guard {
-            is_auto: group.rules.auto
-                || group.volumes.keys().any(|volume| fenced.contains(volume))
-                || known.is_some_and(|known| known.is_auto),
-            is_elsewhere: is_elsewhere || known.is_some_and(|known| known.is_elsewhere),
-            is_shared: false,
-        })
-    })
 }
 
 #[cfg(test)]

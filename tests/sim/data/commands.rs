@@ -468,6 +468,13 @@ impl Model {
             *rescued = copied.into_iter().filter(|write| confirmed.contains(write)).max();
             confirmed.clear();
         }
+        // A write that only a local copy on that host has is given up with it.
+        let contents = &self.world.contents;
+        let is_elsewhere =
+            |write: &u32| contents.all().any(|(on, writes)| on != host && writes.contains(write));
+        for ledger in self.ledgers.values_mut() {
+            ledger.rescued = ledger.rescued.filter(is_elsewhere);
+        }
         self.removed = Some(host);
         let hosts = self.responding(at);
         self.await_result("`host forget`", |model| {
