@@ -109,12 +109,14 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     all
 }
 
-/// Returns the volumes of this host that down apps would look for on another host, with that host.
+/// Returns the volumes and folders of this host that down apps would look for on another host, with that host.
 fn idle_elsewhere(view: &ClusterView<'_>) -> BTreeMap<String, HostId> {
     let mut hosts: BTreeMap<String, BTreeSet<HostId>> = BTreeMap::new();
     for last in super::down_apps(view) {
         let all = locations_of(view, &last.app).into_iter().filter(|(name, _)| {
-            view.has_volume(view.me, name) && !is_path_name(name) && mounts(last, name)
+            // A path that muster does not manage is separate data on each host.
+            let is_tracked = !is_path_name(name) || last.data.managed.contains_key(name);
+            view.has_volume(view.me, name) && is_tracked && mounts(last, name)
         });
         for (name, host) in all {
             let host = owner_after_takeover(view, &name).cloned().unwrap_or(host);

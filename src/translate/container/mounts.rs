@@ -1,6 +1,6 @@
 //! Volumes, bind mounts and tmpfs mounts of a container.
 
-use crate::extensions::autoscale;
+use crate::extensions::{autoscale, standby};
 use crate::scope::Scope;
 use crate::service::{is_global, replica_count};
 use crate::{Verdict, pods, templates, volumes};
@@ -218,10 +218,13 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
             let verb = if paths.len() == 1 { "is" } else { "are" };
             let reason =
                 format!("{} {verb} kept on one host, so all replicas run there", paths.join(", "));
+            let has_standby =
+                scope.service.volumes.iter().any(|it| it.other.contains_key(standby::KEY));
             let remedy = match may_be_read {
                 Some((_, path)) => &format!(
                     "if the service only reads `{path}`, add `:ro`, so that it can run on any host"
                 ),
+                None if has_standby => "",
                 None => "run `muster volume protect` to keep standby copies of data on other hosts",
             };
             scope.approximated("volumes", reason, remedy);

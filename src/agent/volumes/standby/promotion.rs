@@ -261,9 +261,8 @@ pub(crate) fn advice(
             // Any host may get the volume.
             None => (view.hosts.len().saturating_sub(1), view.hosts.len()),
         };
-        if let Some(shortage) = Shortage::of(&group, keeping) {
-            let hint = Some(Shortage::REMEDY.to_owned());
-            all.push(Advice { message: shortage.to_string(), hint });
+        if let Some(shortage) = Shortage::of(view, &group, keeping) {
+            all.push(Advice { message: shortage.to_string(), hint: Some(shortage.remedy) });
         }
         if keeping == 0 {
             let message = format!("no other host can keep a copy of volume `{name}`");

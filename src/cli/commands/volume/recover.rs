@@ -37,8 +37,9 @@ pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let name = &args.volume;
     if let (Some(host), volume) = split_host(name) {
-        let message =
-            format!("cannot recover `{name}`: a copy that a move has left can only be read");
+        let message = format!(
+            "cannot recover `{name}`: a local copy that still has its original name can only be read"
+        );
         return Err(CliError::user(message).hint(format!(
             "copy its files on `{host}`, with `docker run --rm -it -v {volume}:/old:ro busybox:1`"
         )));

@@ -36,24 +36,30 @@ pub struct Shortage {
     pub n_wanted: u32,
     /// The number of hosts that can keep one.
     pub n_possible: usize,
+    /// What a user can do.
+    pub remedy: String,
 }
 
 impl Shortage {
-    /// What a user can do.
-    pub const REMEDY: &str = "add a host that can run its services, or ask for fewer copies";
-
     /// Returns the shortage of a group. Having no host at all is [`Overdue`] instead.
-    pub fn of(group: &Group, n_possible: usize) -> Option<Self> {
+    pub fn of(view: &ClusterView<'_>, group: &Group, n_possible: usize) -> Option<Self> {
         let (volume, n_wanted) = (group.name().to_owned(), group.rules.copies);
-        let is_short = u32::try_from(n_possible).is_ok_and(|n| (1..n_wanted).contains(&n));
-        is_short.then_some(Self { volume, n_wanted, n_possible })
+        u32::try_from(n_possible).ok().filter(|n| (1..n_wanted).contains(n))?;
+        let blocked = view.hosts.values().find_map(|host| {
+            let mut paths = host.facts.blocked_paths.iter();
+            let (path, reason) = paths.find(|(path, _)| group.volumes.contains_key(*path))?;
+            Some(format!("`{path}` {reason} on host `{}`; free that path", host.facts.name))
+        });
+        let remedy = blocked.unwrap_or_else(|| "add a host that can run its services".to_owned());
+        Some(Self { volume, n_wanted, n_possible, remedy: remedy + ", or ask for fewer copies" })
     }
 }
 
 /// Returns the shortages of all running apps.
 pub fn shortages(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Shortage> {
     let shortage = |((revision, plan), group): ((&SealedRevision, &Plan), Group)| {
-        Shortage::of(&group, keepers(view, (revision, &group), group.host(&plan.pins)?, now).len())
+        let hosts = keepers(view, (revision, &group), group.host(&plan.pins)?, now);
+        Shortage::of(view, &group, hosts.len())
     };
     all_groups(view).filter_map(shortage).collect()
 }
@@ -204,6 +210,20 @@ mod tests {
             let found = cluster.look(|view| shortages(view, WallSeconds(1_000))).pop();
             assert_eq!(found.map(|it| it.n_possible), expected, "{n_hosts} hosts");
         }
+    }
+
+    #[test]
+    fn shortage_names_a_host_on_which_the_data_is_blocked() {
+        let (mut cluster, mut twice) = (cluster(3), shop(2, 1_000));
+        twice.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().copies = 2;
+        cluster.submit(twice);
+        let blocked = [("shop_data".to_owned(), "already exists".to_owned())];
+        cluster.change(1, |facts| facts.blocked_paths = blocked.into());
+        let found = cluster.look(|view| shortages(view, WallSeconds(1_000))).pop().unwrap();
+        assert!(
+            found.remedy.starts_with("`shop_data` already exists on host `name1`"),
+            "{found:?}"
+        );
     }
 
     #[test]
