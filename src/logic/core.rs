@@ -160,8 +160,8 @@ pub struct Core {
     /// Whether any updates are pending.
     batch_waits: bool,
     network: Option<Arc<NetworkIntent>>,
-    /// The network configuration that is applied in the kernel.
-    in_place: Option<Arc<NetworkIntent>>,
+    /// The network configurations that were sent to the kernel and are not known to be applied, oldest first.
+    unconfirmed: Vec<Arc<NetworkIntent>>,
     /// See [`HostFacts::own_addresses`].
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     floating: muster_model::FloatingStatuses,
@@ -267,7 +267,7 @@ impl Core {
             plans_heard: BTreeMap::new(),
             plan_again: None,
             network: None,
-            in_place: None,
+            unconfirmed: Vec::new(),
             own_addresses,
             floating,
             ingress_problems: Vec::new(),

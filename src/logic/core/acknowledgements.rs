@@ -67,7 +67,7 @@ impl Core {
 
     /// Returns true if the kernel's configuration is up to date.
     fn is_network_applied(&self) -> bool {
-        self.network.is_some() && self.network == self.in_place
+        self.network.is_some() && self.unconfirmed.is_empty()
     }
 
     /// Records what our own kernel has applied. Returns whether a local container was waiting for it.

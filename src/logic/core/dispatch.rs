@@ -59,10 +59,7 @@ impl Core {
                 self.persist_and_gossip(merged, None, out);
             }
             Event::Measured(measured) => self.report_usage(measured, out),
-            Event::InPlace(intent) => {
-                let same = self.network.clone().filter(|wanted| **wanted == *intent);
-                self.in_place = same.or_else(|| Some(intent.into()));
-            }
+            Event::InPlace(intent) => self.confirm_network(&intent, out),
             Event::Provides(program) => self.provides = program,
             Event::OwnAddresses(addresses) => self.own_addresses = addresses,
             Event::Floating(statuses) => self.floating = statuses,

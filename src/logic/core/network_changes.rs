@@ -18,6 +18,8 @@ use muster_model::{
 
 /// Number of changes after which debug builds check that [`Fingerprint`] misses nothing.
 const CHECK_STRIDE: u64 = 64;
+/// Number of earlier configurations that are kept while the kernel confirms none.
+const UNCONFIRMED_MAX: usize = 8;
 
 /// Hashes of the data that the network configuration and names are derived from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +42,17 @@ impl Core {
         }
     }
 
+    /// Notes that the kernel has applied a configuration, and has thereby skipped or replaced all earlier ones.
+    pub(super) fn confirm_network(&mut self, applied: &NetworkIntent, out: &mut Vec<Effect>) {
+        if let Some(index) = self.unconfirmed.iter().position(|sent| **sent == *applied) {
+            self.unconfirmed.drain(..=index);
+            // The rules have changed back, and the confirmation could be for either time. Ask for another one.
+            if self.unconfirmed.last().is_some_and(|wanted| **wanted == *applied) {
+                out.push(Effect::Network(applied.clone()));
+            }
+        }
+    }
+
     /// Updates the network configuration and DNS names. Keeps the endpoints and names of apps that have not changed.
     pub(super) fn update_network(&mut self, out: &mut Vec<Effect>) {
         let (before, input) = (self.published_from.take(), self.fingerprint());
@@ -51,8 +64,8 @@ impl Core {
             let unchanged = apps.filter(|(app, hash)| input.apps.get(*app) == Some(hash));
             let (network, names) = self.derive_network(&unchanged.map(|(app, _)| app).collect());
             if self.network.as_deref() != Some(&network) && self.keep_rules_until.is_none() {
-                // Even if these rules are in place now, the kernel may be about to apply others that were sent since.
-                (self.network, self.in_place) = (Some(Arc::new(network.clone())), None);
+                self.unconfirmed.drain(..self.unconfirmed.len().saturating_sub(UNCONFIRMED_MAX));
+                self.unconfirmed.push(Arc::clone(self.network.insert(Arc::new(network.clone()))));
                 out.push(Effect::Network(network));
             }
             if self.names.as_deref() != Some(&names) {

@@ -2,9 +2,9 @@
 
 use super::Action::{
     BackUp, CutWitness, Down, DownWithVolumes, Drain, FillDisk, HangAgent, Heal, Interrupt,
-    Isolate, KillAgent, LoseDisk, Move, PowerOff, PowerOffOwner, PowerOn, Promote, Prune, Rehearse,
-    Remove, RemoveHost, Restart, Restore, Rollback, RollbackWithData, RunJob, Scale, Start, Stop,
-    Unplug, Up, Update,
+    Isolate, KillAgent, LoseDisk, LoseDiskOf, Move, PowerOff, PowerOffOwner, PowerOn, Promote,
+    Prune, Rehearse, Remove, RemoveHost, Restart, Restore, Rollback, RollbackWithData, RunJob,
+    Scale, Start, Stop, Unplug, Up, Update,
 };
 use super::App::{Blog, Shop};
 use super::agent::Mishap;
@@ -919,6 +919,31 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (0, Up(Shop, 1), 20_000),
             (0, FillDisk(0), 8_000),
             (0, PowerOn(1), 1_500),
+        ],
+    ),
+    (
+        "update while two coordinators disagree",
+        (Hosts::Auto(2), Shared::FolderOfOtherService),
+        16_000_066,
+        &[
+            (1, Rehearse(Shop), 8_000),
+            (0, LoseDiskOf(1), 8_000),
+            (1, Heal, 200),
+            (0, FillDisk(1), 200),
+            (0, Update(Shop, false), 8_000),
+            (1, Heal, 0),
+            (0, Up(Shop, 1), 8_000),
+        ],
+    ),
+    (
+        "down -v of a volume that an interrupted takeover has already installed",
+        (Hosts::Witness, Shared::Folder),
+        16_000_079,
+        &[
+            (0, Interrupt(13, Mishap::PowerCut), 8_000),
+            (1, Unplug(0), 1_500),
+            (0, RollbackWithData(Shop), 20_000),
+            (0, DownWithVolumes(Shop), 200),
         ],
     ),
 ];

@@ -17,7 +17,7 @@ use crate::volumes::handover::{
 };
 use crate::volumes::missing::{lacks, lacks_original};
 use crate::volumes::snapshots::is_on_trial;
-use crate::volumes::{last_run, moves, planned_data, planned_revision};
+use crate::volumes::{last_run, last_running_revision, moves, planned_data, planned_revision};
 use muster_model::{
     AppName, Container, CopyLog, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy,
     Takeover, VolumeSpec, WallSeconds, is_path_name,
@@ -99,8 +99,8 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         let winner = view.state.winner(app).filter(|_| !plan.pins.is_empty());
         let Some(revision) = winner else { continue };
         if revision.intent != Intent::Run {
-            // Other apps may be waiting for the data.
-            let last = last_run(view, app).filter(|_| !plan.takeovers.is_empty());
+            // Other apps may be waiting for the data, even after `down -v`.
+            let last = last_running_revision(view, app).filter(|_| !plan.takeovers.is_empty());
             work.takeovers.extend(
                 last.into_iter()
                     .flat_map(|last| pending_promotions(view, last, plan.takeovers.keys())),
@@ -303,10 +303,13 @@ pub fn continues<'n>(
         let planned = planned_revision(view, &revision.app)
             .into_iter()
             .flat_map(|planned| planned.data_specs());
-        let all = revision
-            .data_specs()
-            .chain(planned)
-            .filter(|(_, spec)| info.volumes.contains(&spec.name));
+        let is_deleted = |volume: &String| {
+            let known = view.plans.get(&revision.app).and_then(|plan| plan.takeovers.get(volume));
+            known.is_some_and(|it| it.number == number && it.moved)
+        };
+        let all = revision.data_specs().chain(planned);
+        let all =
+            all.filter(|(_, spec)| info.volumes.contains(&spec.name) && !is_deleted(&spec.name));
         let all: BTreeMap<_, _> =
             all.map(|(key, spec)| (&spec.name, (key.clone(), spec.clone()))).collect();
         let mut volumes: BTreeMap<String, VolumeSpec> = all.into_values().collect();
