@@ -660,6 +660,8 @@ impl Model {
             if attempt == 4 && self.ledger(VOLUME).confirmed.is_empty() {
                 // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
                 self.act(0, Action::DownWithVolumes(App::Shop));
+                // Repeating that command does not delete what it has spared for a concurrent one.
+                self.act(0, Action::Prune);
             }
             self.undo_interrupted_update(at, App::Shop);
 

@@ -1,6 +1,7 @@
 //! Messages between hosts: membership probes and state.
 
 use super::anti_entropy::MemberDetail;
+use super::roll_call::RollCalls;
 use super::{Core, Effect, Now, SETTLE_TIMEOUT};
 use crate::membership::Outgoing;
 use crate::state::Merged;
@@ -29,7 +30,7 @@ impl Core {
     pub(super) fn catch_up(&mut self, now: Now, out: &mut Vec<Effect>) {
         // Stale messages may be queued ahead of the timer, which also does this.
         self.membership.restart_contacts(now.moment);
-        self.roll_calls = Default::default();
+        self.roll_calls = RollCalls::default();
         let alive: Vec<HostId> = self.alive().take(FANOUT).cloned().collect();
         if alive.is_empty() {
             return;

@@ -112,6 +112,10 @@ impl<'a> Planner<'a> {
 
     /// Fails a group over from a failed host, if a user has asked for that or it is due.
     fn plan_takeover(&mut self, subject @ (_, group): (&Revision, &Group), from: HostId) {
+        // A plan that cannot be stored is published once the disk has room, when the old host may be writing again.
+        if self.view.state.stepped_aside().contains(self.view.me) && self.view.outage.is_none() {
+            return;
+        }
         let requested = self.requested_host(group);
         let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
         let source = (&from, number);

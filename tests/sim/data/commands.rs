@@ -277,6 +277,14 @@ impl Model {
         local_uses(&self.core(host).view()).remove(name).unwrap_or_default()
     }
 
+    /// Returns true if the source of a move has yet to notice that its own disk or that of the target works again. It
+    /// then cancels the move, and the command fails.
+    fn sees_fault(&self, from: usize, to: usize) -> bool {
+        let (known, hosts) = (self.core(from).view().hosts, &self.world.hosts);
+        !known[&hosts[from].id].facts.missing_data.is_empty()
+            || known.get(&hosts[to].id).is_some_and(|host| host.facts.steps_aside)
+    }
+
     /// Moves the folder with both volumes. If no host has a fault, all of them have to arrive.
     fn move_set(&mut self, at: usize, name: &str, to: usize, waits: bool) -> Option<()> {
         let MovePlan { revision, from, refusal, .. } = move_plan(&self.core(at).view(), name)?;
@@ -311,10 +319,7 @@ impl Model {
                 state.plan(&app.name()).and_then(|it| state.revision(&it.app, &it.revision));
             hosts.iter().any(|host| self.core(*host).state().winner(&app.name()) != planned)
         });
-        // It also does if it has yet to notice that its own disk or that of the target works again.
-        let known = self.core(from).view().hosts;
-        let sees_fault = !known[&source].facts.missing_data.is_empty()
-            || known.get(&target).is_some_and(|host| host.facts.steps_aside);
+        let sees_fault = self.sees_fault(from, to);
         self.submit(at, ordered, &command)?;
         if waits && from != to && self.is_healthy() && !is_redirected {
             self.await_result("`volume mv`", |model| {
@@ -349,6 +354,7 @@ impl Model {
             self.world.begin_move(to, &volume, &source)?;
         }
         let command = format!("{}{VOLUME} h{}", MOVE_COMMAND, to + 1);
+        let sees_fault = self.sees_fault(from, to);
         self.edit(at, App::Shop, &command, |all| {
             moves::order(all, &current, VOLUME, &source, &target)
         })?;
@@ -356,6 +362,7 @@ impl Model {
             // A concurrent command may override or block the move, which makes this one fail.
             self.await_result("`volume mv`", |model| {
                 is_owner(model, to)
+                    || sees_fault && !moves::cancelled(&model.core(at).view()).is_empty()
                     || model.mounting(at, App::Blog).is_some()
                     || model.running(at, App::Shop).is_none_or(|now| now.origin.command != command)
             });

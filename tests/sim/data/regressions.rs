@@ -946,4 +946,37 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (0, DownWithVolumes(Shop), 200),
         ],
     ),
+    (
+        "down -v that two hosts spare for a concurrent update",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        16_000_284,
+        &[
+            (1, PowerOffOwner, 200),
+            (0, RollbackWithData(Blog), 8_000),
+            (0, Restore, 20_000),
+            (0, Isolate(2), 8_000),
+            (2, Update(Shop, false), 8_000),
+            (0, Down(Shop), 0),
+            (1, PowerOff(2), 8_000),
+            (1, DownWithVolumes(Shop), 8_000),
+        ],
+    ),
+    (
+        "move to a host whose disk has just been freed",
+        (Hosts::Witness, Shared::Volume),
+        17_000_010,
+        &[(1, FillDisk(0), 200), (0, Rollback(Shop), 20_000), (0, Heal, 0), (1, Move(0, true), 0)],
+    ),
+    (
+        "return of the owner after a failover to a full disk has failed",
+        (Hosts::Witness, Shared::Folder),
+        17_000_113,
+        &[
+            (1, FillDisk(1), 200),
+            (0, PowerOffOwner, 8_000),
+            (0, Promote, 8_000),
+            (1, PowerOn(0), 1_500),
+            (1, Scale(Shop, 1), 20_000),
+        ],
+    ),
 ];

@@ -182,10 +182,8 @@ async fn check(cluster: Arc<Cluster>, name: String, mut schedule: Schedule) -> (
         return (name, Schedule { baseline: Some((stored, positions)), ..schedule });
     }
     tracing::warn!(copy = name, "a standby copy is damaged; comparing all its files");
-    log(cluster
-        .local_host()
-        .report(StandbyEvent::Verified(name.clone(), Integrity::Damaged))
-        .await);
+    let damaged = StandbyEvent::Verified(name.clone(), Integrity::Damaged);
+    log(cluster.local_host().report(damaged).await);
     schedule.compare_all_files();
     (name, schedule)
 }
