@@ -37,7 +37,9 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
     let winner = view.state.winner(app)?;
     match winner.intent {
         Intent::Run => Some(winner),
-        Intent::Remove => last_running_revision(view, app),
+        Intent::Remove => {
+            running_revisions(view, app).max_by_key(|revision| (revision.sequence, revision.id()))
+        }
         Intent::RemoveWithVolumes => None,
     }
 }
@@ -147,11 +149,6 @@ pub(crate) fn current_data(
         data.extend((data.len() < n_before || linked.contains(&managed.name)).then_some(managed));
     }
     data
-}
-
-/// Like [`last_run`], but also for an app that was removed with its volumes.
-fn last_running_revision<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedRevision> {
-    running_revisions(view, app).max_by_key(|revision| (revision.sequence, revision.id()))
 }
 
 /// Returns the stored revisions in which an app ran.

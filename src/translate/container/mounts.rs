@@ -224,7 +224,7 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
                 Some((_, path)) => &format!(
                     "if the service only reads `{path}`, add `:ro`, so that it can run on any host"
                 ),
-                None if has_standby => "",
+                None if has_standby => "run `muster volume ls` to see its standby copies",
                 None => "run `muster volume protect` to keep standby copies of data on other hosts",
             };
             scope.approximated("volumes", reason, remedy);

@@ -979,4 +979,17 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (1, Scale(Shop, 1), 20_000),
         ],
     ),
+    (
+        "move by the other app after down -v of the app whose takeover was interrupted",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        18_000_196,
+        &[
+            (1, Interrupt(7, Mishap::PowerCut), 0),
+            (2, LoseDisk, 20_000),
+            (1, RunJob, 20_000),
+            (0, DownWithVolumes(Shop), 200),
+            (1, Heal, 8_000),
+            (2, Move(0, true), 8_000),
+        ],
+    ),
 ];

@@ -79,7 +79,7 @@ fn pending_takeover_outlasts_down_unless_that_deletes_the_volume() {
     let kept = VolumeSpec { name: "shop_data".to_owned(), external: true, ..VolumeSpec::default() };
     for (intent, kept, n_due, is_awaited) in [
         (Intent::Remove, None, 1, true),
-        (Intent::RemoveWithVolumes, Some(kept), 1, true),
+        (Intent::RemoveWithVolumes, Some(kept), 0, true),
         (Intent::RemoveWithVolumes, None, 0, false),
     ] {
         let (mut cluster, _) = failed();

@@ -1,26 +1,26 @@
 //! What this host has to do for standby copies: copy volumes of other hosts, remove copies that are no longer needed,
 //! turn copies into volumes, and put aside volumes from which a copy has taken over.
 
+mod promotions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::damage::{self, Damage};
-use super::{Group, SUFFIX, groups, is_chosen, keepers, sync};
-use crate::host::operation::{Failure, StandbyPromotion};
-use crate::plan::targets::spec_of;
+pub use self::promotions::{awaited_by, continues, incoming_takeover};
+use self::promotions::{describing_revision, pending_promotions};
+use super::{Group, SUFFIX, groups, keepers, sync};
+use crate::host::operation::StandbyPromotion;
 use crate::view::ClusterView;
 use crate::volumes::aside::Reason;
 use crate::volumes::folders::anonymous_volumes;
-use crate::volumes::handover::{
-    awaits_takeover, handover, has_acted_on, has_lost, is_arriving, is_taken_over,
-};
+use crate::volumes::handover::{awaits_takeover, handover, has_acted_on, has_lost, is_arriving};
 use crate::volumes::missing::{lacks, lacks_original};
 use crate::volumes::snapshots::is_on_trial;
-use crate::volumes::{last_run, last_running_revision, moves, planned_data, planned_revision};
+use crate::volumes::{last_run, moves};
 use muster_model::{
-    AppName, Container, CopyLog, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy,
-    Takeover, VolumeSpec, WallSeconds, is_path_name,
+    AppName, CopyLog, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
+    WallSeconds, is_path_name,
 };
 
 /// Time between updates while a host shuts down. The host waits for an update that has its last writes.
@@ -99,12 +99,10 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         let winner = view.state.winner(app).filter(|_| !plan.pins.is_empty());
         let Some(revision) = winner else { continue };
         if revision.intent != Intent::Run {
-            // Other apps may be waiting for the data, even after `down -v`.
-            let last = last_running_revision(view, app).filter(|_| !plan.takeovers.is_empty());
-            work.takeovers.extend(
-                last.into_iter()
-                    .flat_map(|last| pending_promotions(view, last, plan.takeovers.keys())),
-            );
+            // Other apps may be waiting for the data.
+            if let Some(last) = describing_revision(view, plan) {
+                work.takeovers.extend(pending_promotions(view, (app, last), plan.takeovers.keys()));
+            }
             continue;
         }
         running.extend(revision.volumes.values().map(|spec| spec.name.clone()));
@@ -114,7 +112,11 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         running.extend(mounts.filter_map(|mount| revision.mounted_path(&mount.source)));
         for group in groups(revision) {
             if group.host(&plan.pins) == Some(view.me) {
-                work.takeovers.extend(pending_promotions(view, revision, group.volumes.keys()));
+                work.takeovers.extend(pending_promotions(
+                    view,
+                    (app, revision),
+                    group.volumes.keys(),
+                ));
             }
             let older = own
                 .copies
@@ -225,104 +227,6 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         }
     }
     work
-}
-
-/// Like [`continues`], but pairs each promotion with its app. Ignores a lost copy, which the container start reports.
-fn pending_promotions<'n>(
-    view: &ClusterView<'_>,
-    revision: &SealedRevision,
-    volumes: impl Iterator<Item = &'n String>,
-) -> Vec<(AppName, StandbyPromotion)> {
-    let all = continues(view, revision, volumes).unwrap_or_default();
-    all.into_iter().map(|promotion| (revision.app.clone(), promotion)).collect()
-}
-
-/// Returns the last takeover of a volume, if it brought the volume to this host.
-pub fn incoming_takeover<'a>(
-    view: &ClusterView<'a>,
-    app: &AppName,
-    volume: &str,
-) -> Option<&'a Takeover> {
-    let takeover = view.plans.get(app)?.takeovers.get(volume)?;
-    (takeover.host == *view.me && !takeover.moved).then_some(takeover)
-}
-
-/// Like [`continues`], for the data of an existing container. A move that is interrupted leaves its old containers.
-///
-/// # Errors
-///
-/// If this host no longer has one of the copies.
-pub fn awaited_by(
-    view: &ClusterView<'_>,
-    Container { replica, generation, .. }: &Container,
-) -> Result<Vec<StandbyPromotion>, Failure> {
-    let mount = |plan: &Plan| {
-        let own = plan.of_replica(replica).iter().find(|it| it.generation == *generation)?;
-        let revision = view.state.revision(&replica.app, &own.revision)?;
-        let deployment = spec_of(view.state, plan, own)?;
-        Some((revision, planned_data(view, (revision, &deployment), &replica.service)))
-    };
-    let plan = view.plans.get(&replica.app).filter(|plan| !plan.takeovers.is_empty());
-    let Some((revision, data)) = plan.and_then(|plan| mount(plan)) else { return Ok(Vec::new()) };
-    continues(view, revision, data.iter().map(|data| &data.name))
-}
-
-/// Returns the standby copies that have yet to become these volumes.
-///
-/// # Errors
-///
-/// If this host no longer has one of the copies.
-pub fn continues<'n>(
-    view: &ClusterView<'_>,
-    revision: &SealedRevision,
-    volumes: impl Iterator<Item = &'n String>,
-) -> Result<Vec<StandbyPromotion>, Failure> {
-    let own = view.state.standbys_of(view.me);
-    let mut found: Vec<StandbyPromotion> = Vec::new();
-    for name in volumes {
-        let Some(takeover) = incoming_takeover(view, &revision.app, name) else { continue };
-        let is_found = found
-            .iter()
-            .any(|promotion| promotion.volumes.values().any(|volume| volume.name == *name));
-        if is_found || is_taken_over(view, name, takeover) {
-            continue;
-        }
-        let number = takeover.number;
-        let copies = own.into_iter().flat_map(|own| own.copies_and_fallbacks());
-        // An older copy of other volumes may also contain this volume.
-        let copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
-        let is_included = |volume: &String| {
-            incoming_takeover(view, &revision.app, volume).is_some_and(|it| it.number == number)
-        };
-        let (copy, info) = copies
-            .filter(|(_, copy)| is_chosen(copy, takeover))
-            .max_by_key(|(_, copy)| (copy.volumes.iter().all(is_included), copy.at))
-            .ok_or_else(|| {
-                damage::failure(view, &[(name.clone(), vec![Damage::Missing])].into())
-            })?;
-        let planned = planned_revision(view, &revision.app)
-            .into_iter()
-            .flat_map(|planned| planned.data_specs());
-        let is_deleted = |volume: &String| {
-            let known = view.plans.get(&revision.app).and_then(|plan| plan.takeovers.get(volume));
-            known.is_some_and(|it| it.number == number && it.moved)
-        };
-        let all = revision.data_specs().chain(planned);
-        let all =
-            all.filter(|(_, spec)| info.volumes.contains(&spec.name) && !is_deleted(&spec.name));
-        let all: BTreeMap<_, _> =
-            all.map(|(key, spec)| (&spec.name, (key.clone(), spec.clone()))).collect();
-        let mut volumes: BTreeMap<String, VolumeSpec> = all.into_values().collect();
-        // The app may have dropped a volume since the takeover was planned. Other apps still wait for that volume.
-        let earlier = view.state.revisions(&revision.app).flat_map(|(_, one)| one.data_specs());
-        for (key, spec) in earlier.filter(|(_, spec)| info.volumes.contains(&spec.name)) {
-            if is_included(&spec.name) && volumes.values().all(|known| known.name != spec.name) {
-                volumes.entry(key.clone()).or_insert_with(|| spec.clone());
-            }
-        }
-        found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
-    }
-    Ok(found)
 }
 
 /// Returns true if the host with the original of a copy is lost, and no other copy has taken over all of it.
