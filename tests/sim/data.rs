@@ -226,6 +226,7 @@ struct Model {
 /// Returns the steps of a seed. They do not depend on results, so any of them can be left out.
 fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
+    let has_failing_disks = matches!(setup.hosts, Hosts::Auto(_) | Hosts::TwoCopies);
     let step = |_| {
         let mut below = |n: usize| rng.below(n as u64) as usize;
         let (at, host, number) = (below(setup.n_hosts()), below(setup.n_hosts()), below(3) as u32);
@@ -281,9 +282,7 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (2, Action::Isolate(host)),
             (3, Action::Heal),
         ];
-        let of_auto = of_auto
-            .into_iter()
-            .filter(|_| matches!(setup.hosts, Hosts::Auto(_) | Hosts::TwoCopies));
+        let of_auto = of_auto.into_iter().filter(|_| has_failing_disks);
         let all: Vec<Action> = weighted
             .into_iter()
             .chain(of_witness)
@@ -299,6 +298,10 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
         let next = match action {
             Action::Interrupt(..) => Action::Move(at, false),
             Action::PowerOffOwner if millis >= 8_000 => Action::Promote,
+            // With failing disks, few snapshots last until a random rollback.
+            Action::Update(app, false) if millis >= 8_000 && has_failing_disks => {
+                Action::RollbackWithData(app)
+            }
             _ => continue,
         };
         steps.insert(index + 1, (at, next, millis));
