@@ -20,7 +20,7 @@ pub fn matches_record(stored: Option<&StandbyCopy>, record: Option<&StandbyCopy>
     stored.map(key) == record.map(key) && stored.map(|it| it.at) <= record.map(|it| it.at)
 }
 
-/// Completes the updates and takeovers that the last agent left unfinished. Returns the names of the complete copies.
+/// Finishes interrupted updates and removes installed copies after a restart. Returns the usable copies.
 pub async fn recover(host: &impl Host) -> Result<BTreeSet<String>, Failure> {
     let mut complete = BTreeSet::new();
     for name in stored_names(host).await? {

@@ -1,5 +1,5 @@
-//! One round of a host's work on its standby copies. The caller schedules the updates and verifications, which can take
-//! long.
+//! One round of a host's work on its standby copies. The caller schedules updates and verifications, because they
+//! can be slow.
 
 use std::collections::BTreeMap;
 

@@ -13,13 +13,13 @@ use muster_model::{Failure, StandbyCopy};
 /// What a transfer has fetched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
-    /// The state that the copy will have, except for its sequence number.
+    /// The copy's new state. The caller sets the sequence number.
     pub copy: StandbyCopy,
     /// Whether the stored copy differs from the originals.
     pub has_changes: bool,
 }
 
-/// One attempt to bring the files of an [`Order`] to this host.
+/// One attempt to fetch and apply the changes for an [`Order`].
 pub trait Transfer: Send {
     /// Why the transfer has failed.
     type Error: From<Failure> + Send;

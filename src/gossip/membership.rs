@@ -411,7 +411,7 @@ impl Membership {
         self.restart_contacts(now);
     }
 
-    /// Starts the contact with every member anew, because this host was paused.
+    /// Resets the contact time of every member after this host was paused.
     pub fn restart_contacts(&mut self, now: Moment) {
         self.members.values_mut().for_each(|member| member.present = now);
     }
@@ -600,7 +600,7 @@ impl Membership {
         }
     }
 
-    /// Probes those of some live members that have not answered after a given time.
+    /// Probes each live member in `hosts` whose last answer is no later than `after`.
     pub fn probe_unless_answered(
         &mut self,
         hosts: &BTreeSet<HostId>,

@@ -18,7 +18,7 @@ use muster_model::{
 
 /// Number of changes after which debug builds check that [`Fingerprint`] misses nothing.
 const CHECK_STRIDE: u64 = 64;
-/// Number of earlier configurations that are kept while the kernel confirms none.
+/// Maximum number of superseded configurations that await confirmation.
 const UNCONFIRMED_MAX: usize = 8;
 
 /// Hashes of the data that the network configuration and names are derived from.
@@ -46,7 +46,7 @@ impl Core {
     pub(super) fn confirm_network(&mut self, applied: &NetworkIntent, out: &mut Vec<Effect>) {
         if let Some(index) = self.unconfirmed.iter().position(|sent| **sent == *applied) {
             self.unconfirmed.drain(..=index);
-            // The rules have changed back, and the confirmation could be for either time. Ask for another one.
+            // The same rules were sent twice, so this confirmation is ambiguous. Resend them to get a new one.
             if self.unconfirmed.last().is_some_and(|wanted| **wanted == *applied) {
                 out.push(Effect::Network(applied.clone()));
             }

@@ -1,4 +1,4 @@
-//! Holds an automatic takeover back until a majority has answered a fresh probe.
+//! Delays an automatic takeover until a majority answers a fresh probe, or the wait times out.
 //!
 //! A coordinator takes seconds to notice that it is cut off. A takeover that it planned meanwhile would stay unknown to
 //! the other hosts, and could later supersede whatever they have done instead.
@@ -16,7 +16,7 @@ use muster_model::{AppName, HostId, Moment, Plan};
 
 /// Interval between probes of the voters that have not answered.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
-/// Longest wait. A host that is cut off has noticed by then, so the remaining voters answer through other hosts.
+/// Maximum wait. An isolated host has noticed by then, so any silent voters must be reachable indirectly.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The plans that wait for answers, by app.

@@ -25,8 +25,8 @@ use crate::volumes::standby::{
 use crate::volumes::{may_mount, running};
 use muster_model::{Assignment, HostId, Intent, Liveness, Revision, SealedRevision, Takeover};
 
-/// Contact with a host before its report of data that it has given up counts. After a pause or a partition, this host may
-/// have a report that was withdrawn long ago.
+/// Minimum unbroken contact with a host before trusting its report that it has given up its data. After a pause or a
+/// partition, that report may be stale.
 const CONTACT_MIN: Duration = Duration::from_secs(5);
 
 impl<'a> Planner<'a> {

@@ -101,7 +101,7 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     let moved = moved.into_iter().map(|(name, host)| (name.clone(), host.clone(), false));
     let idle = idle_elsewhere(view).into_iter().map(|(name, host)| (name, host, true));
     for (name, host, has_diverged) in moved.chain(idle) {
-        // Otherwise, `prune` removes all copies together, so that the app cannot start on an old one.
+        // While the owner is up, `prune` removes all copies together, so the app cannot start on an old one.
         let is_at_risk = view.liveness(&host) != Liveness::Alive;
         let users = VolumeUsers { is_at_risk, has_diverged, ..VolumeUsers::default() };
         all.entry(name).or_insert(VolumeUsers { host: Some(host), ..users });

@@ -7,7 +7,7 @@ use super::{Action, App, FOLDER, Hosts, Model, Setup, Shared};
 
 /// Long enough for a failover.
 const RECOVERY_TIME: Duration = Duration::from_secs(45);
-/// Resolution of the search for the moment of a takeover.
+/// Time step for finding when the takeover is planned.
 const STEP: Duration = Duration::from_millis(100);
 
 /// Cuts off the standby host with this index, where the leader app goes down, so that the other app plans the takeover.

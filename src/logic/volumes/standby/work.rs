@@ -54,7 +54,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// Returns the state of the ordered copy, with the data of a given time on the source's clock.
+    /// Returns the state of a copy taken at `at`, by the source's clock.
     pub fn copy_at(&self, at: WallSeconds) -> StandbyCopy {
         let Self { volumes, from, number, logs, .. } = self.clone();
         StandbyCopy { logs, ..StandbyCopy::new(volumes, from, at, number) }
