@@ -21,7 +21,9 @@ use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use muster_doctor::{AgentState, Port, Subject};
 use muster_git::webhooks::Webhook;
 use muster_logic::core::Core;
-use muster_logic::volumes::standby::health::{Overdue, overdue, shortages, without_failover};
+use muster_logic::volumes::standby::health::{
+    Overdue, overdue, with_too_few_hosts, without_failover,
+};
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use muster_model::StoredName;
 use muster_runtime::supervisor::TaskState;
@@ -41,8 +43,8 @@ impl Checks for Agent {
         let now = cluster.core.now().wall;
         let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
-        for shortage in cluster.core.query(move |core| shortages(&core.view(), now)).await? {
-            all.push(Finding::warning("standby", shortage.to_string(), shortage.remedy));
+        for found in cluster.core.query(move |core| with_too_few_hosts(&core.view(), now)).await? {
+            all.push(Finding::warning("standby", found.to_string(), found.remedy));
         }
         all.extend(cluster.core.query(|core| sync::findings(&core.view())).await?);
         all.extend(cluster.core.query(|core| missing_data::findings(&core.view())).await?);

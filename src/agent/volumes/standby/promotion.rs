@@ -12,7 +12,7 @@ use muster_logic::volumes::handover::awaits_takeover;
 use muster_logic::volumes::last_run;
 use muster_logic::volumes::shares::is_only_cut_off;
 use muster_logic::volumes::snapshots::sources::mounts;
-use muster_logic::volumes::standby::health::Shortage;
+use muster_logic::volumes::standby::health::TooFewHosts;
 use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::work::is_superseded;
 use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, manual_successor};
@@ -261,8 +261,8 @@ pub(crate) fn advice(
             // Any host may get the volume.
             None => (view.hosts.len().saturating_sub(1), view.hosts.len()),
         };
-        if let Some(shortage) = Shortage::of(view, &group, keeping) {
-            all.push(Advice { message: shortage.to_string(), hint: Some(shortage.remedy) });
+        if let Some(found) = TooFewHosts::of(view, &group, from, keeping) {
+            all.push(Advice { message: found.to_string(), hint: Some(found.remedy) });
         }
         if keeping == 0 {
             let message = format!("no other host can keep a copy of volume `{name}`");

@@ -6,7 +6,7 @@ use super::{Group, groups, keepers};
 use crate::view::ClusterView;
 use crate::volumes::missing::lacks;
 use crate::volumes::snapshots::is_on_trial;
-use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
+use muster_model::{HostId, Intent, Liveness, Plan, SealedRevision, WallSeconds};
 
 /// Volumes with fewer up-to-date standby copies than they should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
 /// Volumes that ask for more standby copies than there are hosts to keep them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("volume `{volume}` should have {n_wanted} standby copies, but can only have {n_possible}")]
-pub struct Shortage {
+pub struct TooFewHosts {
     /// The first of the volumes that are copied together.
     pub volume: String,
     /// The number of copies in the rules.
@@ -40,12 +40,18 @@ pub struct Shortage {
     pub remedy: String,
 }
 
-impl Shortage {
-    /// Returns the shortage of a group. Having no host at all is [`Overdue`] instead.
-    pub fn of(view: &ClusterView<'_>, group: &Group, n_possible: usize) -> Option<Self> {
+impl TooFewHosts {
+    /// Checks a group whose data is on `owner`, if it exists yet. Having no host at all is [`Overdue`] instead.
+    pub fn of(
+        view: &ClusterView<'_>,
+        group: &Group,
+        owner: Option<&HostId>,
+        n_possible: usize,
+    ) -> Option<Self> {
         let (volume, n_wanted) = (group.name().to_owned(), group.rules.copies);
         u32::try_from(n_possible).ok().filter(|n| (1..n_wanted).contains(n))?;
-        let blocked = view.hosts.values().find_map(|host| {
+        let mut others = view.hosts.iter().filter(|(id, _)| Some(**id) != owner);
+        let blocked = others.find_map(|(_, host)| {
             let mut paths = host.facts.blocked_paths.iter();
             let (path, reason) = paths.find(|(path, _)| group.volumes.contains_key(*path))?;
             Some(format!("`{path}` {reason} on host `{}`; free that path", host.facts.name))
@@ -55,13 +61,18 @@ impl Shortage {
     }
 }
 
-/// Returns the shortages of all running apps.
-pub fn shortages(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Shortage> {
-    let shortage = |((revision, plan), group): ((&SealedRevision, &Plan), Group)| {
-        let hosts = keepers(view, (revision, &group), group.host(&plan.pins)?, now);
-        Shortage::of(view, &group, hosts.len())
+/// Returns the volumes of running apps that cannot get all their copies.
+pub fn with_too_few_hosts(view: &ClusterView<'_>, now: WallSeconds) -> Vec<TooFewHosts> {
+    let check = |((revision, plan), group): ((&SealedRevision, &Plan), Group)| {
+        let owner = group.host(&plan.pins)?;
+        TooFewHosts::of(
+            view,
+            &group,
+            Some(owner),
+            keepers(view, (revision, &group), owner, now).len(),
+        )
     };
-    all_groups(view).filter_map(shortage).collect()
+    all_groups(view).filter_map(check).collect()
 }
 
 /// Returns the volumes with `failover: auto` that no host could take over.
@@ -207,23 +218,30 @@ mod tests {
             let (mut cluster, mut twice) = (cluster(n_hosts), shop(2, 1_000));
             twice.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().copies = 2;
             cluster.submit(twice);
-            let found = cluster.look(|view| shortages(view, WallSeconds(1_000))).pop();
+            let found = cluster.look(|view| with_too_few_hosts(view, WallSeconds(1_000))).pop();
             assert_eq!(found.map(|it| it.n_possible), expected, "{n_hosts} hosts");
         }
     }
 
     #[test]
-    fn shortage_names_a_host_on_which_the_data_is_blocked() {
+    fn remedy_names_a_blocked_path_unless_it_is_the_original() {
         let (mut cluster, mut twice) = (cluster(3), shop(2, 1_000));
         twice.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().copies = 2;
         cluster.submit(twice);
         let blocked = [("shop_data".to_owned(), "already exists".to_owned())];
-        cluster.change(1, |facts| facts.blocked_paths = blocked.into());
-        let found = cluster.look(|view| shortages(view, WallSeconds(1_000))).pop().unwrap();
+        cluster.change(1, |facts| facts.blocked_paths = blocked.clone().into());
+        let found =
+            cluster.look(|view| with_too_few_hosts(view, WallSeconds(1_000))).pop().unwrap();
         assert!(
             found.remedy.starts_with("`shop_data` already exists on host `name1`"),
             "{found:?}"
         );
+        cluster.change(1, |facts| facts.blocked_paths.clear());
+        cluster.change(3, |facts| facts.blocked_paths = blocked.into());
+        cluster.drain(2);
+        let found =
+            cluster.look(|view| with_too_few_hosts(view, WallSeconds(1_000))).pop().unwrap();
+        assert!(found.remedy.starts_with("add a host"), "{found:?}");
     }
 
     #[test]
