@@ -210,7 +210,7 @@ impl Watcher {
         self.failed_moves = now;
     }
 
-    /// Volumes that continue from standby copies, reported by the coordinator.
+    /// Volumes that continue from standby copies, reported by their new host.
     fn diff_takeovers(&mut self, core: &Core, events: &mut Vec<EventDraft>) {
         for plan in core.state().plans() {
             for (volume, takeover) in &plan.takeovers {
@@ -219,7 +219,7 @@ impl Watcher {
                     && let Some(all) = takeover_events(&core.view(), &plan.app, (volume, takeover))
                 {
                     self.takeovers.insert(key, takeover.number);
-                    events.extend(all.into_iter().filter(|_| plan.coordinator == *core.me()));
+                    events.extend(all.into_iter().filter(|_| takeover.host == *core.me()));
                 }
             }
         }
