@@ -37,11 +37,10 @@ pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
     context.set_interrupt_hint("nothing was changed");
     let name = &args.volume;
     if let (Some(host), volume) = split_host(name) {
-        let message = format!(
-            "cannot recover `{name}`: a local copy that still has its original name can only be read"
-        );
+        let message = format!("cannot recover `{name}` while it has the name of its original");
         return Err(CliError::user(message).hint(format!(
-            "copy its files on `{host}`, with `docker run --rm -it -v {volume}:/old:ro busybox:1`"
+            "run `muster volume mv --replace {volume} {host}`, which renames it to `{volume}.old-TIME`, and \
+             recover that"
         )));
     }
     let Some(found) = find(name, args.host.clone(), context).await? else {
