@@ -600,24 +600,6 @@ impl Membership {
         }
     }
 
-    /// Probes each live member in `hosts` whose last answer is no later than `after`.
-    pub fn probe_unless_answered(
-        &mut self,
-        hosts: &BTreeSet<HostId>,
-        after: Moment,
-        out: &mut Vec<Outgoing>,
-    ) {
-        for host in hosts {
-            let member = self.members.get(host).filter(|it| it.liveness == Liveness::Alive);
-            if let Some(address) =
-                member.filter(|it| it.answered <= Some(after)).map(|it| it.address)
-            {
-                self.sequence += 1;
-                self.send(host, address, ProbeKind::Ping, self.sequence, out);
-            }
-        }
-    }
-
     fn clear_suspicion(&mut self, now: Moment, host: &HostId) {
         let suspect = self.members.get(host).filter(|m| m.liveness == Liveness::Suspect);
         if let Some(incarnation) = suspect.map(|member| member.incarnation) {

@@ -10,7 +10,7 @@
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
 //! does for copies. `moves` advances moves of data, `shares` keeps data on file servers to one writer, and `snapshots`
-//! stops apps for their snapshots. `roll_call` keeps a coordinator that was just cut off from planning a takeover.
+//! stops apps for their snapshots. `votes` takes part in the votes on automatic takeovers.
 
 mod acknowledgements;
 mod anti_entropy;
@@ -33,7 +33,6 @@ mod prepare;
 mod read;
 mod removal;
 mod requests;
-mod roll_call;
 mod scale;
 mod shares;
 mod snapshots;
@@ -43,6 +42,7 @@ mod stored;
 mod subnets;
 mod sync;
 mod timestamps;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -59,7 +59,6 @@ use self::late_removals::LateRemovals;
 use self::missing::MissingData;
 use self::moves::Moves;
 use self::network_changes::Fingerprint;
-use self::roll_call::RollCalls;
 use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
 pub use self::start::Start;
@@ -186,7 +185,8 @@ pub struct Core {
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
     promoted: BTreeMap<String, FailoverRequest>,
-    roll_calls: RollCalls,
+    /// When this host's latest votes count as stored, unless the write has failed.
+    votes_stored_at: Moment,
     names: Option<Arc<NameTable>>,
     refused: BTreeSet<HostId>,
     members: BTreeSet<HostId>,
@@ -281,7 +281,7 @@ impl Core {
             fence: Fence::new(now.moment),
             follows_older_version,
             promoted: BTreeMap::new(),
-            roll_calls: RollCalls::default(),
+            votes_stored_at: now.moment,
             missing: MissingData::default(),
             moves: Moves::default(),
             late_removals,

@@ -107,6 +107,7 @@ pub fn decide(
     let mut planner = Planner::new(view, app, revision, (&wanted, &formers), load_of_others);
     (planner.rollouts, planner.requeue_after, planner.previous) = (rollouts, again, previous);
     planner.load_previous(rivals);
+    planner.record_won_takeovers();
     match revision.intent {
         Intent::Run => {
             planner.take_over();

@@ -104,6 +104,7 @@ pub use self::volumes::snapshots::*;
 pub use self::volumes::standby::*;
 pub use self::volumes::standby_rules::*;
 pub use self::volumes::sync::*;
+pub use self::volumes::votes::*;
 pub use failure::{Failure, VOLUME_EXISTS};
 pub use ids::*;
 pub use network::*;

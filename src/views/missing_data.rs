@@ -4,7 +4,7 @@ use muster_api::{Finding, MissingData, ReplicaView};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::missing::{blocker, describe, is_deliberate, remedy};
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
-use muster_logic::volumes::standby::{automatic_successor, groups, manual_successor};
+use muster_logic::volumes::standby::{automatic_successor, groups, manual_successor, votes};
 use muster_model::{Assignment, Liveness, SealedRevision, is_within};
 
 /// Returns what the live hosts are missing.
@@ -46,8 +46,9 @@ pub(super) fn annotate(
         let host = view.host_name(host);
         let promote =
             format!("`muster volume failover {volume}` fails over to the copy on `{host}`");
+        let is_auto = group.rules.auto && votes::is_supported(view);
         Some(match automatic_successor(view, subject, source) {
-            _ if !group.rules.auto || is_deliberate(view, from, &group) => promote,
+            _ if !is_auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),
             None => match database_ahead_of(view, subject, copy) {
                 Some(name) => format!(

@@ -205,6 +205,9 @@ pub(super) fn annotate_standbys(
                     _ if from.is_some_and(|from| is_only_cut_off(view, from)) => {
                         "; the host still reaches the witness, so repair the network".to_owned()
                     }
+                    Some(left) if left.is_zero() => {
+                        format!("; failing over to {copy}, once a majority has stored its votes")
+                    }
                     Some(left) => format!("; failing over in {} s to {copy}", left.as_secs()),
                     None if report_of(view.state, view.me)
                         .is_some_and(|own| own.problem.is_some()) =>

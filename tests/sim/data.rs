@@ -26,6 +26,7 @@ pub(crate) mod rivals;
 mod snapshots;
 mod tasks;
 mod transfer;
+pub(crate) mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -383,7 +384,13 @@ impl Model {
             // When a partition ends, a plan from the other side can win until a coordinator has merged both.
             let facts = self.world.cores().flat_map(|core| core.state().facts());
             let plans = facts.filter_map(|(.., fact)| fact.as_plan());
-            let mut takeovers = plans.filter_map(|plan| plan.takeovers.get(*name));
+            // The owner must not resume between the vote and the plan either.
+            let reports = self.world.cores().flat_map(|core| core.state().standbys());
+            let ballots = reports.flat_map(|(_, report)| &report.votes.ballots);
+            let won = ballots.filter(|it| it.set.volumes.contains(*name)).flat_map(|it| &it.won);
+            let mut takeovers = plans
+                .filter_map(|plan| plan.takeovers.get(*name))
+                .chain(won.map(|(_, takeover)| takeover));
             let Some(new) = takeovers.find(|takeover| takeover.number > ledger.n_takeovers) else {
                 continue;
             };
@@ -422,8 +429,11 @@ impl Model {
                         (&set.from, &set.to, stage, own.moves.role(set), &set.failure)
                     });
                     let moves = Vec::from_iter(moves);
+                    let votes =
+                        own.votes.ballots.iter().map(|it| (it.claim(), it.vote.claim.is_none()));
+                    let votes = Vec::from_iter(votes);
                     format!(
-                        "handed over {:?}, took over {:?}, moves {moves:?}",
+                        "handed over {:?}, took over {:?}, moves {moves:?}, votes {votes:?}",
                         own.handed_over, own.done
                     )
                 });

@@ -450,8 +450,34 @@ fn rival_takeovers_of_two_apps_end_on_one_host() {
 }
 
 #[test]
-fn coordinator_that_was_just_cut_off_plans_no_takeover() {
-    data::rivals::isolated_coordinator_plans_no_takeover();
+fn owner_resumes_despite_a_claim_without_votes() {
+    for n_hosts in [3, 5] {
+        data::votes::cut_off_at(data::votes::Stage::Claimed, n_hosts);
+    }
+}
+
+#[test]
+fn owner_waits_for_a_winner_that_was_cut_off() {
+    for n_hosts in [3, 5] {
+        data::votes::cut_off_at(data::votes::Stage::Won, n_hosts);
+    }
+}
+
+#[test]
+fn owner_waits_for_a_takeover_whose_coordinator_was_cut_off() {
+    for n_hosts in [3, 5] {
+        data::votes::cut_off_at(data::votes::Stage::Planned, n_hosts);
+    }
+}
+
+#[test]
+fn claim_that_was_never_stored_supersedes_no_owner() {
+    [2, 3, 5].into_iter().for_each(data::votes::claim_on_a_full_disk);
+}
+
+#[test]
+fn removing_a_lost_winner_lets_the_owner_resume() {
+    data::votes::removed_winner();
 }
 
 #[test]

@@ -7,6 +7,7 @@ use super::handover::hold_outdated;
 use super::prepare::{ReplicaBuilder, desired, known_apps};
 use super::shares::hold_writers;
 use super::snapshots::{hold_for_snapshots, reports};
+use super::votes::hold_contested;
 use super::{Core, Effect, Event, Now, StandbyEvent};
 use crate::host::KnownApp;
 use crate::view::ClusterView;
@@ -88,12 +89,12 @@ impl Core {
         self.watch_standbys(now.moment);
         self.advance_moves(now.wall, None, self.is_settled(now), out);
         self.plan_apps(now, out);
-        self.call_roll(now.moment, out);
         self.report_lost_hosts(now.moment, out);
         self.reconcile_fleet(now, out);
         self.withdraw_requests(out);
         self.withdraw_obsolete_pieces(out);
         self.reconcile(now, out);
+        self.vote(now, out);
         self.report_overdue_copies(now, out);
         self.review_sync(now.wall, out);
         if let Some(at) = self.missing.next_deadline(now.moment) {
@@ -122,7 +123,8 @@ impl Core {
         let settled = self.is_settled(now);
         let removed = self.state.is_removed(&self.me);
         let machine = &mut self.machine;
-        let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
+        let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership)
+            .with_times(now.moment, &self.watched);
         let mut desired = if removed { Vec::new() } else { desired(&view) };
         let mut frozen = self.frozen.clone();
         for volume in &self.paused {
@@ -135,6 +137,7 @@ impl Core {
         let around = (&view, &self.membership, &self.watched.leases, settled);
         let witness = self.watched.leases.report(&self.state, &self.membership);
         let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
+        hold_contested(&mut desired, &view);
         let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
         self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
         // Comes after `fenced` is set, because these holds also apply to replicas that are not fenced.

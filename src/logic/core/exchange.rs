@@ -1,7 +1,6 @@
 //! Messages between hosts: membership probes and state.
 
 use super::anti_entropy::MemberDetail;
-use super::roll_call::RollCalls;
 use super::{Core, Effect, Now, SETTLE_TIMEOUT};
 use crate::membership::Outgoing;
 use crate::state::Merged;
@@ -30,7 +29,6 @@ impl Core {
     pub(super) fn catch_up(&mut self, now: Now, out: &mut Vec<Effect>) {
         // Stale messages may be queued ahead of the timer, which also does this.
         self.membership.restart_contacts(now.moment);
-        self.roll_calls = RollCalls::default();
         let alive: Vec<HostId> = self.alive().take(FANOUT).cloned().collect();
         if alive.is_empty() {
             return;
@@ -374,7 +372,7 @@ impl Core {
     }
 }
 
-pub(super) fn send_probes(probes: Vec<Outgoing>, out: &mut Vec<Effect>) {
+fn send_probes(probes: Vec<Outgoing>, out: &mut Vec<Effect>) {
     out.extend(probes.into_iter().map(|outgoing| match outgoing {
         Outgoing::Probe { to, address, probe } => {
             Effect::Send { to, address, message: Message::Probe(probe) }

@@ -19,6 +19,7 @@ use crate::membership::Membership;
 use crate::view::ClusterView;
 use crate::volumes::shares::FAST_MEMBERS_MAX;
 use crate::volumes::standby::fallback::moving_groups;
+use crate::volumes::standby::votes::STABLE_CONTACT_PERIOD;
 use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups};
 use crate::volumes::witness::{Leases, peer_of};
 use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, ReplicaId};
@@ -54,8 +55,6 @@ const FAST: Timeouts = Timeouts {
     kill: Duration::from_secs(5),
     contact: Duration::from_secs(5),
 };
-/// How long there must be contact before services write again, so that a takeover would be known.
-const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
 /// How long a new member may stay silent before it counts. Well below the time in which an isolated host must stop.
 const NEW_MEMBER_GRACE: Duration = Duration::from_secs(5);
 /// How long former members still count, as other hosts may not know of the change.

@@ -2,28 +2,22 @@
 //!
 //! The host is alive, so no timeout on other hosts can tell that it has stopped writing. So the host stops all services
 //! of the group at once, since the copy would lack their writes, and reports the volumes as given up after a grace period.
-//! If the data returns first, the host withdraws the report, and waits for a takeover that may be under way.
+//! If the data returns before the host has voted for a takeover, it withdraws the report and resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use crate::host::{Desired, HostMachine};
 use crate::view::ClusterView;
 use crate::volumes::missing::{blocker, lacks, local_needs, needs};
-use crate::volumes::standby::{Group, automatic_successor, local_groups};
+use crate::volumes::standby::{Group, automatic_successor, local_groups, votes};
 use crate::volumes::witness::FAST_TAKEOVER_DELAY;
 use muster_model::{ContainerState, Moment, ReplicaId, is_within};
-
-/// Time in which a plan with a takeover would arrive after a report was withdrawn.
-const WITHDRAWAL_DELAY: Duration = Duration::from_secs(10);
 
 /// Timers for missing data.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MissingData {
     /// When each failover candidate went missing, by group name.
     since: BTreeMap<String, Moment>,
-    /// Volumes that were given up, and when their services may start again.
-    withdrawn: BTreeMap<String, Moment>,
 }
 
 impl MissingData {
@@ -61,18 +55,12 @@ impl MissingData {
         let given_up =
             leaving.iter().filter(is_due).filter(is_idle).flat_map(|group| group.volumes.keys());
         let given_up: BTreeSet<String> = given_up.cloned().collect();
-        let reported = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.given_up);
-        let withdrawn = reported.filter(|volume| !given_up.contains(*volume));
-        self.withdrawn.extend(withdrawn.map(|volume| (volume.clone(), now + WITHDRAWAL_DELAY)));
-        self.withdrawn.retain(|_, until| *until > now);
         for item in desired {
             let mut volumes = leaving.iter().flat_map(|group| group.volumes.keys());
             let reason = if blocker(view, item.assignment).is_some() {
                 "its data is missing"
             } else if volumes.any(|volume| uses(item, volume)) {
                 "data that is copied with its own is missing; both fail over unless it is back soon"
-            } else if self.withdrawn.keys().any(|volume| uses(item, volume)) {
-                "checking that no other host has taken over its volume"
             } else {
                 continue;
             };
@@ -85,7 +73,7 @@ impl MissingData {
     /// Returns when a timer expires.
     pub(super) fn next_deadline(&self, now: Moment) -> Option<Moment> {
         let due = self.since.values().map(|since| *since + FAST_TAKEOVER_DELAY);
-        due.chain(self.withdrawn.values().copied()).filter(|at| *at > now).min()
+        due.filter(|at| *at > now).min()
     }
 
     /// Returns the groups that will fail over unless their data returns in time.
@@ -100,6 +88,7 @@ impl MissingData {
         awaited.retain(|name, need| need.is_active && own.facts.missing_data.contains_key(name));
         let groups = local_groups(view).filter(|(_, group)| {
             group.rules.auto
+                && votes::is_supported(view)
                 && lacks(view, view.me, group)
                 && awaited.keys().any(|name| group.contains(name))
         });

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::roll_call::RollCalls;
 use super::{Core, Effect, Now};
 use crate::membership::coordinator::{coordinator, weight};
 use crate::plan::{Decision, decide, load_of_others};
@@ -42,7 +41,6 @@ impl Core {
     /// Plans the apps that this host coordinates.
     pub(super) fn plan_apps(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.plan_again = None;
-        let roll_calls = std::mem::take(&mut self.roll_calls);
         if !self.is_settled(now) || self.state.is_removed(&self.me) {
             return;
         }
@@ -53,7 +51,7 @@ impl Core {
             }
             let Some(revision) = self.state.winner(&app).cloned() else { continue };
             // Skip removed apps early, as there may be hundreds of them.
-            if self.state.is_over(&app) && !self.has_failover_request(&app) {
+            if self.state.is_over(&app) && !self.has_pending_failover(&app) {
                 self.expire_history(now, &app, out);
                 continue;
             }
@@ -68,7 +66,7 @@ impl Core {
             return;
         }
         let mut due = due.iter();
-        while let Some(next) = self.plan_next(now, &roll_calls, &mut due) {
+        while let Some(next) = self.plan_next(now, &mut due) {
             self.piggyback_statuses(&next, None);
             let key = RecordKey::Plan(next.app.clone());
             let record = self.state.write(key, &Fact::Plan(Box::new(next)));
@@ -92,7 +90,6 @@ impl Core {
     fn plan_next<'a>(
         &mut self,
         now: Now,
-        roll_calls: &RollCalls,
         due: &mut impl Iterator<Item = &'a PendingApp>,
     ) -> Option<Plan> {
         let mut first = None;
@@ -105,9 +102,7 @@ impl Core {
             let load = load_of_others(&view, Some(app));
             let Decision { plan, again } = decide(&view, app, revision, load);
             first = first.into_iter().chain(again).min();
-            let around = (&view, &self.membership);
             take_over(&view, app, plan)
-                .filter(|plan| self.roll_calls.admits(roll_calls, now.moment, around, plan))
         });
         if let Some(again) = first {
             self.replan_at(now.moment + again);

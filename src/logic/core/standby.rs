@@ -206,10 +206,14 @@ impl Core {
         self.promoted.insert(volume, request);
     }
 
-    /// Returns true if a user has asked for a failover of some data of an app.
-    pub(super) fn has_failover_request(&self, app: &AppName) -> bool {
+    /// Returns true if a user has asked for a failover of some data of an app, or if one has won its vote.
+    pub(super) fn has_pending_failover(&self, app: &AppName) -> bool {
         let plan = self.state.plan(app).filter(|plan| !plan.closed);
-        plan.is_some_and(|plan| self.promoted.keys().any(|name| plan.pins.contains_key(name)))
+        let mut ballots = self.state.standbys().flat_map(|(_, report)| &report.votes.ballots);
+        plan.is_some_and(|plan| {
+            self.promoted.keys().any(|name| plan.pins.contains_key(name))
+                || ballots.any(|ballot| ballot.won.as_ref().is_some_and(|(of, _)| of == app))
+        })
     }
 
     /// Drops expired requests, and keeps testing the kernels of hosts whose volumes or single writers another

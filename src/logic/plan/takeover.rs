@@ -1,11 +1,10 @@
 //! Lets services continue from standby copies of their volumes when the volumes' host has failed or cannot find them:
-//! on request, or automatically if that host has given the volumes up or more than half of the members are sure of its
-//! failure.
+//! on request, or after a copy has won a [vote](votes).
 //!
 //! Of two plans that were made during a partition, the one with the last takeover of a volume knows where the volume
 //! is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Planner;
@@ -14,20 +13,15 @@ use crate::volumes::handover::{
     Handover, complete_copy, handover, has_acted_on, is_deleted_since, is_only_copy_left,
     is_taken_over, may_be_outdated,
 };
-use crate::volumes::missing::has_given_up;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal::survives_removal;
-use crate::volumes::shares::{fails_over, time_until_fenced};
+use crate::volumes::shares::time_until_stopped;
 use crate::volumes::standby::leaders::{self, AppGroup};
 use crate::volumes::standby::{
-    Group, automatic_successor, awaits_verification, groups, manual_successor, sync,
+    Group, automatic_successor, awaits_verification, groups, manual_successor, new_takeover, votes,
 };
 use crate::volumes::{may_mount, running};
 use muster_model::{Assignment, HostId, Intent, Liveness, Revision, SealedRevision, Takeover};
-
-/// Minimum unbroken contact with a host before trusting its report that it has given up its data. After a pause or a
-/// partition, that report may be stale.
-const CONTACT_MIN: Duration = Duration::from_secs(5);
 
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after its last takeover.
@@ -64,7 +58,18 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Moves volumes of failed hosts to their copies.
+    /// Records the takeovers that have won a vote. They apply even if the old host is back, or the app has changed.
+    pub(super) fn record_won_takeovers(&mut self) {
+        for (volumes, takeover) in votes::won(self.view, self.app) {
+            let mut known = volumes.iter().filter_map(|volume| self.takeovers.get(volume));
+            if known.all(|known| known.number < takeover.number) {
+                let sequence = takeover.sequence.max(self.revision.sequence);
+                self.fail_over(volumes, &Takeover { sequence, ..takeover.clone() });
+            }
+        }
+    }
+
+    /// Moves volumes of failed hosts to their copies, where that takes no vote.
     pub(super) fn take_over(&mut self) {
         for group in groups(self.revision) {
             let Some(from) = group.source(self.view, &self.pins) else { continue };
@@ -81,7 +86,7 @@ impl<'a> Planner<'a> {
             if self.view.outage.is_some()
                 && let Some(takeover) = known.find(is_new)
             {
-                self.fail_over(&group, takeover);
+                self.fail_over(group.volumes.keys(), takeover);
                 continue;
             }
             self.plan_takeover((self.revision, &group), from);
@@ -110,47 +115,37 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Fails a group over from a failed host, if a user has asked for that or it is due.
+    /// Fails a group over from a failed host, if a user has asked for that, or it is due and nobody can vote.
     fn plan_takeover(&mut self, subject @ (_, group): (&Revision, &Group), from: HostId) {
         // A plan that cannot be stored is published once the disk has room, when the old host may be writing again.
         if self.view.state.stepped_aside().contains(self.view.me) && self.view.outage.is_none() {
             return;
         }
-        let requested = self.requested_host(group);
         let number = group.number(&self.takeovers).max(group.last_takeover(self.view));
-        let source = (&from, number);
-        let found = match requested {
-            Some(host) => manual_successor(self.view, subject, source, Some(host)),
-            None if self.may_fail_over(group, &from) => {
-                // `whatif` must not wait: hosts only verify their copies after a real failure.
-                automatic_successor(self.view, subject, source).filter(|found| {
-                    self.view.outage.is_some() || !awaits_verification(self.view, subject, *found)
-                })
-            }
-            None => None,
+        let (source, left) = ((&from, number), time_until_stopped(self.view, group, &from));
+        let is_prediction = self.view.outage.is_some();
+        let decides_alone = is_prediction
+            || !votes::is_supported(self.view) && self.view.liveness(&from) == Liveness::Dead;
+        let found = match (self.requested_host(group), left.filter(|_| decides_alone)) {
+            (Some(host), _) => manual_successor(self.view, subject, source, Some(host)),
+            // `whatif` must not wait: hosts only verify their copies after a real failure.
+            (None, Some(Duration::ZERO)) => automatic_successor(self.view, subject, source)
+                .filter(|found| is_prediction || !awaits_verification(self.view, subject, *found)),
+            (None, Some(left)) => return self.replan_after(left),
+            (None, None) => None,
         };
-        let Some((host, copy)) = found else { return };
-        // A user may ask on the small side of a partition, where nobody knows whether commits still wait.
-        let is_sure =
-            copy.number == number && (requested.is_none() || self.may_fail_over(group, &from));
-        let in_sync = is_sure.then(|| sync::in_sync(self.view, host, copy));
-        let takeover = Takeover {
-            number: number + 1,
-            host: host.clone(),
-            was_down: self.view.liveness(&from) == Liveness::Dead,
-            from,
-            copied: copy.at,
-            at: self.view.wall().unwrap_or_default(),
-            sequence: self.revision.sequence,
-            moved: false,
-            earlier: BTreeSet::new(),
-            in_sync: in_sync.unwrap_or_default(),
-        };
-        self.fail_over(group, &takeover);
+        let Some(found) = found else { return };
+        let has_stopped = left == Some(Duration::ZERO);
+        let takeover = new_takeover(self.view, self.revision, source, found, has_stopped);
+        self.fail_over(group.volumes.keys(), &takeover);
     }
 
-    fn fail_over(&mut self, group: &Group, takeover: &Takeover) {
-        for volume in group.volumes.keys() {
+    fn fail_over<'v>(
+        &mut self,
+        volumes: impl IntoIterator<Item = &'v String>,
+        takeover: &Takeover,
+    ) {
+        for volume in volumes {
             let earlier = self.takeovers.get(volume).into_iter().flat_map(|last| {
                 let hosts = last.earlier.iter().chain([&last.from]);
                 hosts.filter(|host| !has_acted_on(self.view, volume, host, last))
@@ -172,23 +167,6 @@ impl<'a> Planner<'a> {
             takeover.moved |= !survives_removal(self.view, self.revision, name)
                 || is_taken_over(self.view, name, takeover);
         }
-    }
-
-    /// Returns true if the services of a group no longer write on a host: the host says so, or has been silent for long
-    /// enough and this side of a possible partition may decide.
-    fn may_fail_over(&mut self, group: &Group, host: &HostId) -> bool {
-        let view = self.view;
-        let left = if view.liveness(host) == Liveness::Alive {
-            let wait = view.present_for(host).map(|present| CONTACT_MIN.saturating_sub(present));
-            (group.rules.auto && has_given_up(view, host, group)).then(|| wait.unwrap_or_default())
-        } else {
-            time_until_fenced(view, host).filter(|_| fails_over(view, group, host))
-        };
-        let Some(left) = left else { return false };
-        if !left.is_zero() {
-            self.replan_after(left);
-        }
-        left.is_zero()
     }
 
     /// Returns true if a replica is on a host whose data continues elsewhere.

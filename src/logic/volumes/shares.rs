@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::missing::has_given_up;
 use super::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY};
 use super::witness::{FAST_TAKEOVER_DELAY, RENEWAL_INTERVAL, current_report, peer_of, report_of};
 pub use crate::deprecated::shares::*;
@@ -222,6 +223,19 @@ pub fn fails_over(view: &ClusterView<'_>, group: &Group, host: &HostId) -> bool 
             Some(fenced) => group.volumes.keys().all(|volume| fenced.contains(volume)),
             None => own.witness.is_none(),
         })
+}
+
+/// Returns the time until the services of a group no longer write on a host that has failed. Returns `None` if the group
+/// may not fail over by itself.
+pub fn time_until_stopped(
+    view: &ClusterView<'_>,
+    group: &Group,
+    host: &HostId,
+) -> Option<Duration> {
+    if view.liveness(host) == Liveness::Alive {
+        return (group.rules.auto && has_given_up(view, host, group)).then_some(Duration::ZERO);
+    }
+    time_until_fenced(view, host).filter(|_| fails_over(view, group, host))
 }
 
 /// Returns true if a silent host keeps renewing its lease, so that only the connection to it has failed.

@@ -1,5 +1,5 @@
 //! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
-//! can take over. The planner decides when, and [`work`] says what this host has to do.
+//! can take over. [`votes`] decides when, and [`work`] says what this host has to do.
 
 pub mod damage;
 pub mod fallback;
@@ -10,6 +10,7 @@ pub mod leaders;
 mod selection;
 pub mod sync;
 pub mod sync_gaps;
+pub mod votes;
 pub mod work;
 
 use std::cmp::Reverse;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
-pub(crate) use self::selection::awaits_verification;
+pub(crate) use self::selection::{awaits_verification, new_takeover};
 pub use self::selection::{is_chosen, manual_successor, successor};
 use super::copyable::skip_reason;
 use super::handover::has_left;

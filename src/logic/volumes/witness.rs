@@ -106,6 +106,7 @@ impl Leases {
             // The claim outlasts the right to take over, so that the first lease without it lists every takeover.
             lease.claim = self.is_claimed
                 || own.lost.contains_key(peer)
+                || own.votes.ballots.iter().flat_map(|it| &it.won).any(|(_, it)| it.was_down)
                 || silent.is_some_and(|(lost, age)| now.since(lost).min(age) >= CLAIM_DELAY);
             lease.takeovers = numbers(unacknowledged(state, peer));
             lease.writers = own.writers.iter().map(hash).collect();

@@ -13,3 +13,4 @@ pub(crate) mod snapshots;
 pub(crate) mod standby;
 pub(crate) mod standby_rules;
 pub(crate) mod sync;
+pub(crate) mod votes;

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, CopyLog, HostId, HostMoves, HostSync, ReplicaId, SnapshotReport, Version, WallSeconds,
+    AppName, CopyLog, HostId, HostMoves, HostSync, HostVotes, ReplicaId, SnapshotReport, Version,
+    WallSeconds,
 };
 
 /// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
@@ -82,6 +83,9 @@ pub struct HostStandbys {
     /// This host's moves. Stored alongside [`Self::handed_over`] so that a move commits atomically.
     #[serde(default, skip_serializing_if = "HostMoves::is_unused")]
     pub moves: HostMoves,
+    /// The host's part in the votes on takeovers.
+    #[serde(default, skip_serializing_if = "HostVotes::is_unused")]
+    pub votes: HostVotes,
     /// The host's part in synchronous replication.
     #[serde(default, skip_serializing_if = "HostSync::is_unused")]
     pub sync: HostSync,
@@ -240,7 +244,7 @@ pub struct Takeover {
     pub was_down: bool,
     /// The time of the copy, by the clock of the former host.
     pub copied: WallSeconds,
-    /// The time of the takeover, by the coordinator's clock.
+    /// The time of the takeover, by the clock of the host that decided on it.
     pub at: WallSeconds,
     /// Sequence number of the app's revision. A later one can move the volume.
     pub sequence: u64,

@@ -5,15 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::format_age;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::awaits_takeover;
-use muster_logic::volumes::missing::has_given_up;
-use muster_logic::volumes::shares::{fails_over, time_until_fenced};
+use muster_logic::volumes::shares::time_until_stopped;
 use muster_logic::volumes::standby::damage::{is_recovered, is_waived};
 use muster_logic::volumes::standby::sync::{
     Recovery, SyncState, in_sync, is_replayed, is_verified, recoveries, states,
 };
 use muster_logic::volumes::standby::sync_gaps::was_stopped;
 use muster_logic::volumes::standby::{Group, groups};
-use muster_model::{AppName, HostId, Liveness, StandbyCopy, Takeover, database_name};
+use muster_model::{AppName, HostId, StandbyCopy, Takeover, database_name};
 
 const UNSURE: &str = "its log was replayed, but the last commits may not have waited for it";
 const UNVERIFIED: &str =
@@ -123,13 +122,8 @@ pub fn promised(
     group: &Group,
     (host, copy): (&HostId, &StandbyCopy),
 ) -> BTreeSet<String> {
-    let from = &copy.from;
-    let has_stopped = if view.liveness(from) == Liveness::Alive {
-        group.rules.auto && has_given_up(view, from, group)
-    } else {
-        fails_over(view, group, from)
-            && time_until_fenced(view, from).is_some_and(|left| left.is_zero())
-    };
+    let has_stopped =
+        time_until_stopped(view, group, &copy.from).is_some_and(|left| left.is_zero());
     let is_current = copy.number == group.last_takeover(view);
     if has_stopped && is_current { in_sync(view, host, copy) } else { BTreeSet::new() }
 }

@@ -7,8 +7,6 @@ use super::{Action, App, FOLDER, Hosts, Model, Setup, Shared};
 
 /// Long enough for a failover.
 const RECOVERY_TIME: Duration = Duration::from_secs(45);
-/// Time step for finding when the takeover is planned.
-const STEP: Duration = Duration::from_millis(100);
 
 /// Cuts off the standby host with this index, where the leader app goes down, so that the other app plans the takeover.
 /// Once the partition is over, both apps run on one host, and the other side's files have been set aside.
@@ -37,33 +35,5 @@ pub(crate) fn one_takeover_wins(index: usize) {
         assert!(model.world.is_mounted(owner, name), "`{name}` is not in use on the winner");
         let originals = model.members().filter(|host| model.world.has_volume(*host, name));
         assert_eq!(Vec::from_iter(originals), [owner], "hosts with `{name}`");
-    }
-}
-
-/// Cuts each surviving host off at several moments just before the takeover is due. One of them is the coordinator, which
-/// must not plan a takeover that the majority has not heard of.
-pub(crate) fn isolated_coordinator_plans_no_takeover() {
-    let setup = Setup { hosts: Hosts::Auto(5), shared: Shared::Volume };
-    let has_takeover = |model: &Model, host: usize| {
-        model.core(host).state().plans().any(|plan| !plan.takeovers.is_empty())
-    };
-    let fail = || {
-        let mut model = Model::launch(setup, 1, false);
-        let survivors = model.world.others(model.owner().expect("the app runs"));
-        model.take((0, Action::PowerOffOwner, 15_000)).expect("the app runs");
-        (model, survivors)
-    };
-    let (mut model, survivors) = fail();
-    let mut due = Duration::ZERO;
-    while !survivors.iter().any(|host| has_takeover(&model, *host)) {
-        assert!(due < RECOVERY_TIME, "nothing has failed over");
-        model.world.run_for(STEP);
-        due += STEP;
-    }
-    for (host, n_steps) in survivors.iter().flat_map(|host| [2, 4, 8].map(|n| (*host, n))) {
-        let (mut model, _) = fail();
-        model.world.run_for(due - STEP * n_steps);
-        model.take((0, Action::Isolate(host), 10_000));
-        assert!(!has_takeover(&model, host), "host {host} planned alone, {n_steps} steps early");
     }
 }

@@ -246,6 +246,12 @@ impl World {
         self.partition(&[host], &self.others(host));
     }
 
+    /// Like [`Self::isolate`], but also drops the host's messages that are in flight.
+    pub(crate) fn isolate_at_once(&mut self, host: usize) {
+        self.isolate(host);
+        self.queue.retain(|_, it| !matches!(**it, SimEvent::Deliver { from, .. } if from == host));
+    }
+
     /// Cuts either all outgoing or all incoming links of a host.
     pub(crate) fn isolate_one_way(&mut self, host: usize, is_outgoing: bool) {
         for other in self.others(host) {

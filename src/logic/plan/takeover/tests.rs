@@ -8,6 +8,7 @@ use crate::view::FailoverRequest;
 use crate::volumes::handover::awaits_takeover;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::removal;
+use crate::volumes::standby::votes::failures;
 use crate::volumes::standby::work::work;
 use crate::volumes::standby::{groups, keepers};
 use muster_model::{
@@ -115,18 +116,20 @@ fn takes_over(cluster: &Cluster, on: Option<&HostId>) -> bool {
 }
 
 #[test]
-fn live_host_only_loses_missing_data_that_it_has_given_up_to_a_recent_copy() {
+fn live_host_only_offers_missing_data_that_it_has_given_up_to_a_recent_copy() {
     let mut cluster = protected();
     assert!(!takes_over(&cluster, Some(&host(1))));
     let missing = [("shop_data".to_owned(), DataLoss::new("is gone"))];
     cluster.change(3, |facts| facts.missing_data = missing.into());
-    assert!(!takes_over(&cluster, None));
+    let may_claim = |cluster: &Cluster| cluster.look(failures).0.values().any(Option::is_some);
+    assert!(!may_claim(&cluster));
     assert!(cluster.look(|view| work(view, WallSeconds(100)).orders.is_empty()));
     for (overdue, is_automatic) in [(99, true), (100, false)] {
         let given_up = ["shop_data".to_owned()].into();
         let overdue = [("shop_data".to_owned(), WallSeconds(overdue))].into();
         cluster.report_standbys(3, &HostStandbys { given_up, overdue, ..HostStandbys::default() });
-        assert_eq!(takes_over(&cluster, None), is_automatic);
+        assert_eq!(may_claim(&cluster), is_automatic);
+        assert!(!takes_over(&cluster, None), "nobody has voted");
         assert!(takes_over(&cluster, Some(&host(1))));
     }
 }

@@ -1,5 +1,7 @@
 //! Chooses the standby copy that takes over.
 
+use std::collections::BTreeSet;
+
 use super::{Group, sync};
 use crate::view::ClusterView;
 use crate::volumes::missing::lacks;
@@ -41,6 +43,30 @@ pub fn manual_successor<'a>(
         let found = successor(view, subject, (&last.from, number.checked_sub(1)?), on);
         found.filter(|(host, _)| *host != from)
     })
+}
+
+/// Describes the takeover of a host's copy. `has_stopped` says whether `from` is known to have stopped writing: otherwise,
+/// it may be on the larger side of a partition, and commit without its standby.
+pub(crate) fn new_takeover(
+    view: &ClusterView<'_>,
+    revision: &Revision,
+    (from, number): (&HostId, u64),
+    (host, copy): (&HostId, &StandbyCopy),
+    has_stopped: bool,
+) -> Takeover {
+    let in_sync = (has_stopped && copy.number == number).then(|| sync::in_sync(view, host, copy));
+    Takeover {
+        number: number + 1,
+        host: host.clone(),
+        from: from.clone(),
+        was_down: view.liveness(from) == Liveness::Dead,
+        copied: copy.at,
+        at: view.wall().unwrap_or_default(),
+        sequence: revision.sequence,
+        moved: false,
+        earlier: BTreeSet::new(),
+        in_sync: in_sync.unwrap_or_default(),
+    }
 }
 
 /// Returns true if this copy matches the one that a takeover selected.

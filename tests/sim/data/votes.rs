@@ -1,0 +1,97 @@
+//! Faults in the middle of a vote on a takeover, after which the old owner returns.
+
+use std::time::Duration;
+
+use muster_logic::core::{Core, Event};
+
+use super::{Action, FOLDER, Hosts, Model, Setup, Shared};
+use crate::simulator::world::World;
+
+/// Long enough for a failover, or for the old owner to resume.
+const RECOVERY_MILLIS: u64 = 45_000;
+
+/// The stages of an automatic takeover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Claimed,
+    Won,
+    Planned,
+}
+
+/// Returns the first host that has reached a stage.
+fn host_at(world: &World, stage: Stage) -> Option<usize> {
+    world.hosts.iter().position(|host| {
+        let Some(state) = host.core.as_ref().map(Core::state) else { return false };
+        let mut ballots = state.standbys_of(&host.id).into_iter().flat_map(|it| &it.votes.ballots);
+        match stage {
+            Stage::Claimed => ballots.any(|it| it.claim().claimant == host.id),
+            Stage::Won => ballots.any(|it| it.won.is_some()),
+            Stage::Planned => state.plans().any(|plan| !plan.takeovers.is_empty()),
+        }
+    })
+}
+
+/// Applies a fault to the owner, and runs until just before the takeover is due. Returns the owner and the standby host.
+fn fail(n_hosts: usize, fault: Action) -> (Model, usize, usize) {
+    let mut model =
+        Model::launch(Setup { hosts: Hosts::Auto(n_hosts), shared: Shared::Folder }, 1, true);
+    let owner = model.owner().expect("the apps run");
+    let standby =
+        model.members().find(|host| !model.world.contents.copied(*host, FOLDER).is_empty());
+    model.take((0, fault, 17_000)).expect("the apps run");
+    (model, owner, standby.expect("a host has a copy"))
+}
+
+fn run_until(model: &mut Model, stage: Stage) -> usize {
+    let until = model.world.now + Duration::from_millis(RECOVERY_MILLIS);
+    model.world.run_until(until, |world| host_at(world, stage).is_some());
+    host_at(&model.world, stage).unwrap_or_else(|| panic!("no takeover was {stage:?}"))
+}
+
+/// Brings the owner back with its disk, and returns true if it resumes.
+fn resumes(model: &mut Model, owner: usize) -> bool {
+    model.world.contents.unplugged.clear();
+    model.take((0, Action::PowerOn(owner), RECOVERY_MILLIS));
+    model.world.is_mounted(owner, FOLDER)
+}
+
+/// Cuts off the first host that reaches a stage, before it can tell anybody. The owner only resumes if no majority has
+/// voted, and the end of the partition undoes none of its later writes.
+pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
+    for fault in [Action::PowerOffOwner, Action::LoseDisk] {
+        let (mut model, owner, standby) = fail(n_hosts, fault);
+        let hidden = run_until(&mut model, stage);
+        model.world.isolate_at_once(hidden);
+        let has_won = stage != Stage::Claimed;
+        assert_eq!(resumes(&mut model, owner), !has_won, "{fault:?} on {n_hosts} hosts");
+        model.take((0, Action::Heal, RECOVERY_MILLIS));
+        let writer = if has_won { standby } else { owner };
+        assert!(model.world.is_mounted(writer, FOLDER), "{fault:?} on {n_hosts} hosts");
+        model.recover();
+    }
+}
+
+/// Fills the disk of the standby host, which only notices when it tries to store its claim. That claim must not take
+/// effect once the disk has room again.
+pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
+    let (mut model, owner, standby) = fail(n_hosts, Action::PowerOffOwner);
+    model.take((0, Action::FillDisk(standby), 0));
+    assert_eq!(run_until(&mut model, Stage::Claimed), standby);
+    model.advance(Duration::from_millis(RECOVERY_MILLIS));
+    assert!(resumes(&mut model, owner), "{n_hosts} hosts");
+    model.take((0, Action::Heal, RECOVERY_MILLIS));
+    assert!(model.world.is_mounted(owner, FOLDER), "{n_hosts} hosts");
+}
+
+/// Loses the winner of a vote for good. Removing it frees its voters, and the owner with them.
+pub(crate) fn removed_winner() {
+    let (mut model, owner, _) = fail(3, Action::PowerOffOwner);
+    let winner = run_until(&mut model, Stage::Won);
+    model.world.isolate_at_once(winner);
+    model.take((0, Action::PowerOff(winner), 0));
+    assert!(!resumes(&mut model, owner));
+    let id = model.world.hosts[winner].id.clone();
+    model.world.event(owner, Event::Removed(id));
+    model.removed = Some(winner);
+    assert!(resumes(&mut model, owner));
+}
