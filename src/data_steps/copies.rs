@@ -50,10 +50,14 @@ pub async fn refresh(host: &impl Host, name: &str) -> Result<(), Failure> {
         return correct_record(host, name, None).await;
     }
     let (present, key) = (host.present_parts(name).await?, name.to_owned());
-    // An interrupted takeover has renamed some parts, and needs the record to continue.
-    let is_in_use =
-        move |core: &Core| records(core).get(&key).is_some_and(|copy| is_promoted(core, copy));
-    if host.query(is_in_use).await? {
+    let read = move |core: &Core| records(core).remove(&key).filter(|copy| is_promoted(core, copy));
+    // An interrupted takeover has renamed some parts, and needs the record to continue. So the record may only grow,
+    // which it has to if a disk was missing just before the takeover.
+    if let Some(StandbyCopy { volumes: listed, .. }) = host.query(read).await?
+        && !present
+            .as_ref()
+            .is_some_and(|it| it.volumes.is_superset(&listed) && it.volumes != listed)
+    {
         return Ok(());
     }
     correct_record(host, name, present).await

@@ -2,6 +2,7 @@
 //! another one continued. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::format_age;
 use crate::sync::outcomes::Outcomes;
@@ -205,9 +206,10 @@ pub(super) fn annotate_standbys(
                     _ if from.is_some_and(|from| is_only_cut_off(view, from)) => {
                         "; the host still reaches the witness, so repair the network".to_owned()
                     }
-                    Some(left) if left.is_zero() => {
-                        format!("; failing over to {copy}, once a majority has stored its votes")
-                    }
+                    Some(Duration::ZERO) if let Some(full) = host_with_full_disk(view) => format!(
+                        "; `{full}` cannot vote for a failover, so free space on its disk, or run \
+                         `muster volume failover {name}` to use {copy}"
+                    ),
                     Some(left) => format!("; failing over in {} s to {copy}", left.as_secs()),
                     None if report_of(view.state, view.me)
                         .is_some_and(|own| own.problem.is_some()) =>
@@ -244,6 +246,12 @@ pub(super) fn annotate_standbys(
             }
         }
     }
+}
+
+/// Returns the name of a live host that cannot store its state.
+fn host_with_full_disk(view: &ClusterView<'_>) -> Option<String> {
+    let mut hosts = view.state.stepped_aside().iter();
+    hosts.find(|host| view.liveness(host) == Liveness::Alive).map(|host| view.host_name(host))
 }
 
 /// Returns the takeover that affected a service. The service's set may also have data that joined the set later.

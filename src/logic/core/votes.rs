@@ -43,8 +43,9 @@ impl Core {
         let (mut failures, wait) = failures(&view);
         // Until the engine has answered, what this host has given up is a report of its previous agent.
         failures.retain(|set, _| self.observed || set.from != self.me);
-        let is_stored = !self.steps_aside && now.moment >= self.votes_stored_at;
-        let votes = next(&view, &failures, is_stored);
+        // A vote that is only published once the disk has room could stop an owner that has resumed.
+        failures.retain(|_, _| !self.steps_aside);
+        let votes = next(&view, &failures, now.moment >= self.votes_stored_at);
         if self.state.standbys_of(&self.me).map_or(!votes.is_unused(), |own| own.votes != votes) {
             self.votes_stored_at = now.moment + WRITE_REPORT_DELAY;
             self.update_standbys(out, |report| report.votes = votes);

@@ -992,4 +992,10 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (2, Move(0, true), 8_000),
         ],
     ),
+    (
+        "disk of the standby copy that is missing just as the copy wins its vote",
+        (Hosts::Auto(3), Shared::FolderOfOtherService),
+        21_000_075,
+        &[(0, LoseDisk, 20_000), (2, LoseDiskOf(2), 8_000)],
+    ),
 ];

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use muster_logic::core::{Core, Event};
+use muster_model::Moment;
 
 use super::{Action, FOLDER, Hosts, Model, Setup, Shared};
 use crate::simulator::world::World;
@@ -74,7 +75,10 @@ pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
 /// Fills the disk of the standby host, which only notices when it tries to store its claim. That claim must not take
 /// effect once the disk has room again.
 pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
+    let (mut rehearsal, ..) = fail(n_hosts, Action::PowerOffOwner);
+    run_until(&mut rehearsal, Stage::Claimed);
     let (mut model, owner, standby) = fail(n_hosts, Action::PowerOffOwner);
+    model.world.run_until(Moment(rehearsal.world.now.0 - 1), |_| false);
     model.take((0, Action::FillDisk(standby), 0));
     assert_eq!(run_until(&mut model, Stage::Claimed), standby);
     model.advance(Duration::from_millis(RECOVERY_MILLIS));

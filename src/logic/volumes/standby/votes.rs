@@ -19,7 +19,7 @@ use crate::volumes::moves::outdated_host;
 use crate::volumes::moves::records::last_takeover;
 use crate::volumes::shares::time_until_stopped;
 use crate::volumes::witness::peer_of;
-use muster_model::{AppName, Ballot, FailedSet, HostId, HostVotes, Liveness, Takeover};
+use muster_model::{AppName, Ballot, FailedSet, HostId, HostVotes, Liveness, Plan, Takeover};
 
 /// Each set has a ledger of its own, in which it is the only item.
 const ITEM: DataId = DataId(0);
@@ -77,7 +77,8 @@ pub(crate) fn next(view: &ClusterView<'_>, failures: &Failures, is_stored: bool)
         if set.volumes.iter().any(|volume| bound.contains(volume)) {
             continue;
         }
-        let election = Election { view, set, failure: failures.get(set) };
+        let takeover = failures.get(set).and_then(Option::as_ref);
+        let election = Election { view, set, has_stopped: failures.contains_key(set), takeover };
         if let Some(ballot) = election.step(&mut next.term, is_stored) {
             bound.extend(&set.volumes);
             next.ballots.push(ballot);
@@ -105,8 +106,8 @@ pub(crate) fn contested<'a>(view: &ClusterView<'a>) -> BTreeSet<&'a String> {
     });
     let sets = BTreeSet::from_iter(current.map(|(_, ballot)| &ballot.set));
     let sets = sets.into_iter().filter(|set| is_open(view, set));
-    let lost = sets.filter(|set| !Election { view, set, failure: None }.may_write());
-    lost.flat_map(|set| &set.volumes).collect()
+    let may_write = |set| Election { view, set, has_stopped: false, takeover: None }.may_write();
+    sets.filter(|set| !may_write(set)).flat_map(|set| &set.volumes).collect()
 }
 
 fn votes_of<'a>(view: &ClusterView<'a>, host: &HostId) -> Option<&'a HostVotes> {
@@ -125,7 +126,8 @@ fn ballots<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (&'a HostId, &'a 
 fn is_open(view: &ClusterView<'_>, set: &FailedSet) -> bool {
     let done = view.state.standbys_of(view.me).map(|own| &own.done);
     let last = |volume: &String| {
-        if view.plans.values().all(|plan| plan.pins.get(volume) != Some(view.me)) {
+        let is_here = |plan: &&Plan| plan.pins.get(volume) == Some(view.me);
+        if set.from != *view.me || !view.plans.values().any(is_here) {
             return last_takeover(view, volume);
         }
         // The new host's report can arrive before the plan that keeps this host from writing.
@@ -140,20 +142,22 @@ fn is_open(view: &ClusterView<'_>, set: &FailedSet) -> bool {
 struct Election<'e> {
     view: &'e ClusterView<'e>,
     set: &'e FailedSet,
-    /// The set's entry in [`Failures`].
-    failure: Option<&'e Option<(AppName, Takeover)>>,
+    /// Whether the owner has stopped writing.
+    has_stopped: bool,
+    /// What this host would win, if it has the best copy.
+    takeover: Option<&'e (AppName, Takeover)>,
 }
 
 impl Election<'_> {
     /// Returns this host's next ballot, if it backs a claim. Raises `term` for a new claim.
     fn step(&self, term: &mut u64, is_stored: bool) -> Option<Ballot> {
-        let Self { view, set, failure } = *self;
+        let Self { view, set, has_stopped, takeover } = *self;
         let own = self.ballot_of(view.me);
+        // A win is final.
         if own.is_some_and(|own| own.vote.claim.is_none()) {
             return own.cloned();
         }
-        let takeover = failure.and_then(Option::as_ref);
-        let is_voter = failure.is_some() && self.voters().contains(view.me);
+        let is_voter = has_stopped && self.voters().contains(view.me);
         if own.is_none() && takeover.is_none() && !is_voter {
             return None;
         }
@@ -162,7 +166,7 @@ impl Election<'_> {
             let copy = Standby { sequence: 0, purpose: Purpose::Standby, is_eligible: true };
             ledger.holdings.push(self.holding(Role::Copy(copy)));
         }
-        if set.from == *view.me && failure.is_some() {
+        if set.from == *view.me && has_stopped {
             ledger.votes.values_mut().for_each(|vote| vote.location.status = Status::Resigned);
         }
         // A copy that is no longer the best one withdraws its claim.
@@ -224,8 +228,8 @@ impl Election<'_> {
 
     /// Returns the witness's vote. A dead peer only counts as stopped after this host has written a claim there.
     fn witness_round(&self, own: &Ledger<HostId>) -> Option<WitnessRound<HostId>> {
-        let Self { view, set, failure } = *self;
-        let is_peer_expired = failure.is_some() && view.liveness(&set.from) == Liveness::Dead;
+        let Self { view, set, has_stopped, .. } = *self;
+        let is_peer_expired = has_stopped && view.liveness(&set.from) == Liveness::Dead;
         let round =
             WitnessRound { written: own.votes.clone(), read: BTreeMap::new(), is_peer_expired };
         (is_peer_expired && peer_of(view.state, &set.from) == Some(view.me)).then_some(round)
@@ -233,7 +237,7 @@ impl Election<'_> {
 
     fn contact(&self, host: &HostId) -> Contact {
         let is_silent = match *host == self.set.from {
-            true => self.failure.is_some(),
+            true => self.has_stopped,
             false => self.view.liveness(host) == Liveness::Dead,
         };
         match self.view.present_for(host) {
