@@ -20,7 +20,7 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
 
 /// Points out that a service starts over, or that a removal detaches anonymous volumes.
 pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
-    let lost = lost_data(view, requested).map(|data| Advice {
+    let lost = lost_data(view.state, requested).map(|data| Advice {
         message: format!(
             "the app starts over without its data on the removed host, such as `{data}`"
         ),

@@ -12,7 +12,9 @@ use crate::ui::show;
 use crate::{Context, args};
 use muster_api::{AppDetail, ClusterVolumes, ReplicaView, VolumePromoted};
 use muster_logic::placement::locate::own_data_of;
-use muster_model::{AppName, Intent, Phase, SealedRevision, ServiceName, is_of_any_host};
+use muster_model::{
+    AppName, Deployment, Intent, Phase, Replicas, SealedRevision, ServiceName, is_of_any_host,
+};
 use muster_volume_tasks::Api;
 
 /// Options of commands that replace the data of services.
@@ -165,6 +167,8 @@ struct VolumeUser {
     index: Option<u32>,
     /// Host of the volume.
     host: String,
+    /// Whether the service's replicas on other hosts have volumes of their own.
+    is_per_host: bool,
 }
 
 /// Returns the services that mount a volume, except for those that are stopped or paused.
@@ -179,19 +183,25 @@ fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<VolumeUs
             || volume.starts_with(&format!("{}_{service}-1_", revision.app));
         revision.hold(service).is_none() && (is_unnamed || names.any(|name| is_it(&name)))
     });
-    let user =
-        |service: &ServiceName| VolumeUser { service: service.clone(), index, host: host.into() };
-    mounting.map(|(service, _)| user(service)).collect()
+    let user = |(service, deployment): (&ServiceName, &Deployment)| {
+        let keys = deployment.volumes().into_iter();
+        let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
+        let is_per_host =
+            deployment.replicas == Replicas::Global || names.any(|name| is_of_any_host(&name));
+        VolumeUser { service: service.clone(), index, host: host.into(), is_per_host }
+    };
+    mounting.map(user).collect()
 }
 
 impl VolumeUsers {
-    /// Returns true if a replica uses one of the volumes, or will once it has a new host.
+    /// Returns true if a replica uses one of the volumes, or will once it has a new host. That includes one that is stuck
+    /// on a removed host.
     pub(crate) fn includes(&self, replica: &ReplicaView) -> bool {
         let is_coming = replica.host.is_empty() || replica.current && self.must_move(replica);
-        self.all.iter().any(|VolumeUser { service, index, host }| {
+        self.all.iter().any(|VolumeUser { service, index, host, is_per_host }| {
             *service == replica.replica.service
                 && index.is_none_or(|index| index == replica.replica.index)
-                && (*host == replica.host || is_coming)
+                && (*host == replica.host || is_coming || replica.stuck && !is_per_host)
         })
     }
 
@@ -223,7 +233,12 @@ mod tests {
     /// Checks the result for a volume of `db/1` that moves from `old` to `new`.
     #[track_caller]
     fn check(replicas: &[(&str, u32, &str, Phase)], watched_ms: Option<u64>, is_ok: Option<bool>) {
-        let user = VolumeUser { service: "db".into(), index: Some(1), host: "new".to_owned() };
+        let user = VolumeUser {
+            service: "db".into(),
+            index: Some(1),
+            host: "new".to_owned(),
+            is_per_host: false,
+        };
         let users = VolumeUsers { all: [user].into(), from: Some("old".to_owned()) };
         let all = replicas.iter().map(|&(service, index, host, phase)| ReplicaView {
             host: host.to_owned(),

@@ -2,6 +2,7 @@
 
 use super::compare::differences;
 use crate::state::State;
+use crate::volumes::lost::lost_data;
 use crate::volumes::moves::{self, Move};
 use muster_model::{
     AppName, CommandKind, ContainerRequest, Deployment, Fact, GangStage, HostId, Intent,
@@ -161,7 +162,11 @@ pub fn next_revision(
         state.plan(&one.app).is_some_and(|plan| plan.pins.get(&one.spec.name) != Some(&one.to))
     };
     let repeats = kind.moved().is_some() && moves::ordered(winner).iter().any(is_undone);
-    if same && conflicts.is_empty() && !moved && !starts_serving && !restores && !repeats {
+    // Replicas only leave a removed host for a new revision.
+    let starts_over = (kind.may_discard_lost_data() || kind == CommandKind::Plan)
+        && lost_data(state, &requested).is_some();
+    let is_change = moved || starts_serving || restores || repeats || starts_over;
+    if same && conflicts.is_empty() && !is_change {
         return Ok(None);
     }
     Ok(Some(requested))

@@ -446,6 +446,38 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
 }
 
 #[test]
+fn app_starts_over_on_the_host_of_its_project_after_losing_the_one_that_it_moved_to() {
+    let app = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'own:/own'") + "volumes: {own: }";
+    let cluster = &setup(&["busybox:1"], "mkdir uploads && touch uploads/x", &[("gallery", &app)]);
+    let run = |line: &str| sh(cluster, "h1", line);
+    run("MUSTER volume protect -y --timeout 2m --include /srv/uploads --every 10s").success();
+    cluster.control(&["kill", "h1"]);
+    wait_for("the copy takes over", LONG_TIMEOUT, || {
+        sh(cluster, "h2", "MUSTER volume failover -y gallery").code == 0
+    });
+    // A drained host gets no standby copy, which would take over again.
+    sh(cluster, "h2", "MUSTER host drain --detach h1").success();
+    cluster.boot("h1");
+    wait_for("the old data is set aside", LONG_TIMEOUT, || run("ls uploads.old-*/x").code == 0);
+    cluster.control(&["kill", "h2"]);
+    wait_for("the host is removed", LONG_TIMEOUT, || {
+        run("MUSTER host forget -y --force h2").code == 0
+    });
+    run("MUSTER host activate --detach h1 && rm -f uploads && mkdir uploads").success();
+    wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
+        run("MUSTER ps -p gallery").stdout.contains("`muster up` starts over")
+    });
+
+    run("MUSTER volume recover h2:/srv/uploads").assert_exit(1, "from that folder on `h2`");
+    wait_for("the folder is recovered", LONG_TIMEOUT, || {
+        let recovered = run("MUSTER volume recover -y /srv/uploads.old-*");
+        assert_ne!(recovered.code, 0, "the service is not running: {recovered:?}");
+        recovered.stderr.contains("`muster up` starts over")
+    });
+    run("cd gallery && MUSTER up && MUSTER exec -T cache cat /d/x").success();
+}
+
+#[test]
 fn copy_that_two_apps_shared_takes_over_for_the_one_that_is_left() {
     let app = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', './data:/data', 'own:/own'")
         + "volumes: {own: }";
