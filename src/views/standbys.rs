@@ -20,11 +20,11 @@ use muster_logic::volumes::standby::damage::PendingSet;
 use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
-use muster_logic::volumes::standby::{Group, automatic_successor, groups, manual_successor};
+use muster_logic::volumes::standby::{Group, automatic_successor, groups, manual_successor, votes};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
-    AppName, Liveness, Plan, SealedRevision, ServiceName, Takeover, Waiting, WallSeconds,
-    database_name, is_within,
+    AppName, HostId, Liveness, Plan, SealedRevision, ServiceName, StandbyCopy, Takeover, Waiting,
+    WallSeconds, database_name, is_within,
 };
 
 /// Seconds for which a takeover is mentioned.
@@ -146,6 +146,7 @@ pub(super) fn annotate_standbys(
     replicas: &mut [ReplicaView],
 ) {
     let Some(plan) = plan.filter(|plan| !plan.pins.is_empty()) else { return };
+    let contested = votes::contested(view);
     for group in groups(revision) {
         let from = group.host(&plan.pins);
         let is_recent = |takeover: &&Takeover| {
@@ -172,7 +173,16 @@ pub(super) fn annotate_standbys(
             let database = database_name(&revision.app, &replica.replica.service);
             let is_waiting =
                 is_interrupted || matches!(waits, Some(Waiting::DataOnDeadHost { .. }));
-            if let Some((host, copy)) = copy.filter(|_| is_waiting) {
+            let claimant = group.volumes.keys().find_map(|volume| contested.get(volume));
+            if let Some(host) = claimant.filter(|host| view.liveness(host) == Liveness::Dead)
+                && let Some(reason) = &mut replica.reason
+            {
+                let host = view.host_name(host);
+                reason.push_str(&format!(
+                    "; bring `{host}` back to complete its failover, or cancel that with \
+                     `muster host forget --force {host}`"
+                ));
+            } else if let Some((host, copy)) = copy.filter(|_| is_waiting) {
                 let age = format_age(wall.0.saturating_sub(copy.at.0));
                 let countdown = from
                     .filter(|from| fails_over(view, &group, from))
@@ -222,11 +232,8 @@ pub(super) fn annotate_standbys(
             } else if let Some(from) =
                 from.filter(|it| is_waiting && view.liveness(it) == Liveness::Dead)
             {
-                let from = view.host_name(from);
-                replica.reason.get_or_insert_default().push_str(&format!(
-                    "; no copy can take over, so bring `{from}` back, or give up its data \
-                     with `muster host forget --force {from}`"
-                ));
+                let advice = advice_without_successor(view, &group, from);
+                replica.reason.get_or_insert_default().push_str(&advice);
             } else if let Some(takeover) =
                 takeover_of(revision, &group, &replica.replica.service, &takeovers)
             {
@@ -245,6 +252,25 @@ pub(super) fn annotate_standbys(
                 });
             }
         }
+    }
+}
+
+/// Says how to continue if no live host can take a group over from a dead one.
+fn advice_without_successor(view: &ClusterView<'_>, group: &Group, from: &HostId) -> String {
+    let is_usable =
+        |copy: &StandbyCopy| copy.from == *from && copy.number == group.last_takeover(view);
+    let keeper = view.hosts.keys().find(|host| {
+        view.liveness(host) == Liveness::Dead && group.copy_on(view, host).is_some_and(is_usable)
+    });
+    let from = view.host_name(from);
+    match keeper.map(|host| view.host_name(host)) {
+        Some(keeper) => {
+            format!("; its standby copy is on `{keeper}`, which is down too, so bring either back")
+        }
+        None => format!(
+            "; no copy can take over, so bring `{from}` back, or give up its data with \
+             `muster host forget --force {from}`"
+        ),
     }
 }
 

@@ -122,7 +122,13 @@ fn prepare(
         }
     };
     let mut volumes = vec![original.to_owned()];
-    if let Some((set, _)) = pending {
+    if let Some((set, [_, to])) = pending {
+        if all.hosts.iter().all(|one| one.host != *to) {
+            let message = format!("`{original}` is failing over to `{to}`, which does not respond");
+            return Err(ApiError::cluster(message).hint(format!(
+                "bring it back, or run `muster host forget --force {to}` and `muster up` first"
+            )));
+        }
         check_original(name, old_host == Some(from), set)?;
         volumes = set.originals.keys().cloned().collect();
     }

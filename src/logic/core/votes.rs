@@ -16,14 +16,11 @@ const WRITE_REPORT_DELAY: Duration = Duration::from_millis(200);
 /// Stops the replicas whose data may have been taken over.
 pub(super) fn hold_contested(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
     let contested = contested(view);
-    let is_contested = |name: &String| contested.iter().any(|volume| is_within(name, volume));
+    let is_contested = |name: &String| contested.keys().any(|volume| is_within(name, volume));
     for item in desired.iter_mut().filter(|_| !contested.is_empty()) {
         if needs(view, item.assignment).keys().any(is_contested) {
             item.keep_stopped(None);
-            item.kept_out = item.kept_out.or(Some(
-                "waiting for the host with the standby copy, which may have taken over; if it is \
-                 lost, run `muster host forget --force`",
-            ));
+            item.kept_out = item.kept_out.or(Some("a standby copy may have taken over its data"));
         }
     }
 }

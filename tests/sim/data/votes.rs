@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use muster_logic::core::{Core, Event};
-use muster_model::Moment;
+use muster_model::{Moment, WallSeconds};
 
 use super::{Action, FOLDER, Hosts, Model, Setup, Shared};
+use crate::simulator::apps::shop_name;
 use crate::simulator::world::World;
 
 /// Long enough for a failover, or for the old owner to resume.
@@ -94,6 +95,11 @@ pub(crate) fn removed_winner() {
     model.world.isolate_at_once(winner);
     model.take((0, Action::PowerOff(winner), 0));
     assert!(!resumes(&mut model, owner));
+    let shop =
+        muster_views::app(model.core(owner), &shop_name(), WallSeconds(0)).expect("it exists");
+    let remedy = format!("`muster host forget --force {}`", model.world.hosts[winner].name);
+    let mut reasons = shop.replicas.iter().filter_map(|replica| replica.reason.as_ref());
+    assert!(reasons.any(|reason| reason.contains(&remedy)), "{:?}", shop.replicas);
     let id = model.world.hosts[winner].id.clone();
     model.world.event(owner, Event::Removed(id));
     model.removed = Some(winner);

@@ -10,6 +10,7 @@ use crate::errors::{CliError, CliResult, Outcome};
 use crate::ui::{show, terminal};
 use muster_api::{PromoteVolume, VolumePromoted};
 use muster_logic::volumes::aside;
+use muster_model::is_path_name;
 
 /// Put a local copy back into its volume or folder
 ///
@@ -27,10 +28,18 @@ pub(super) struct RecoverArgs {
     #[command(flatten)]
     pub(super) wait: WaitArgs,
     /// Name of the local copy, as `muster volume ls` shows it
-    #[arg(value_name = "COPY", value_parser = super::data_name)]
+    #[arg(value_name = "COPY", value_parser = copy_name)]
     pub(super) volume: String,
     /// Host with the local copy, if several hosts have one of that name
     pub(super) host: Option<String>,
+}
+
+/// Like [`super::data_name`], but does not take `HOST:/path` for a relative path.
+fn copy_name(text: &str) -> std::io::Result<String> {
+    match split_host(text) {
+        (Some(_), _) => Ok(text.to_owned()),
+        (None, _) => super::data_name(text),
+    }
 }
 
 pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
@@ -38,10 +47,14 @@ pub(super) async fn run(args: RecoverArgs, context: &Context) -> CliResult {
     let name = &args.volume;
     if let (Some(host), volume) = split_host(name) {
         let message = format!("cannot recover `{name}` while it has the name of its original");
-        return Err(CliError::user(message).hint(format!(
-            "run `muster volume mv --replace {volume} {host}`, which renames it to `{volume}.old-TIME`, and \
-             recover that"
-        )));
+        let hint = match is_path_name(volume) {
+            true => format!("copy the files that you need from that folder on `{host}`"),
+            false => format!(
+                "run `muster volume mv --replace {volume} {host}`, which keeps it for 7 days as \
+                 `{volume}.old-TIME`, and recover that"
+            ),
+        };
+        return Err(CliError::user(message).hint(hint));
     }
     let Some(found) = find(name, args.host.clone(), context).await? else {
         let message =

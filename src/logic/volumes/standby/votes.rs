@@ -98,16 +98,19 @@ pub(crate) fn won<'a>(
     })
 }
 
-/// Returns the data that this host may not write, because a claim to it has won or may have.
-pub(crate) fn contested<'a>(view: &ClusterView<'a>) -> BTreeSet<&'a String> {
+/// Returns the data that this host may not write, each with the claimant that has won it or may have.
+pub fn contested<'a>(view: &ClusterView<'a>) -> BTreeMap<&'a String, &'a HostId> {
     // A dead voter cannot drop its vote for a claim that has been withdrawn since.
     let current = ballots(view).filter(|(host, ballot)| {
         view.liveness(host) != Liveness::Dead || ballot.claim().claimant == **host
     });
-    let sets = BTreeSet::from_iter(current.map(|(_, ballot)| &ballot.set));
-    let sets = sets.into_iter().filter(|set| is_open(view, set));
-    let may_write = |set| Election { view, set, has_stopped: false, takeover: None }.may_write();
-    sets.filter(|set| !may_write(set)).flat_map(|set| &set.volumes).collect()
+    let mut claimants = BTreeMap::from_iter(current.map(|(_, it)| (&it.set, &it.claim().claimant)));
+    claimants.retain(|set, _| {
+        is_open(view, set)
+            && !Election { view, set, has_stopped: false, takeover: None }.may_write()
+    });
+    let all = claimants.into_iter();
+    all.flat_map(|(set, claimant)| set.volumes.iter().map(move |name| (name, claimant))).collect()
 }
 
 fn votes_of<'a>(view: &ClusterView<'a>, host: &HostId) -> Option<&'a HostVotes> {
