@@ -75,6 +75,16 @@ pub(crate) fn deaths(run: &mut Run) {
     }
 }
 
+/// Like [`deaths`], while one host is too old to vote.
+pub(crate) fn deaths_during_an_upgrade(run: &mut Run) {
+    let old = run.random_host();
+    run.world.hosts[old].commits_moves = false;
+    run.world.observe(old);
+    deaths(run);
+    let mut reports = run.world.cores().flat_map(|core| core.state().standbys());
+    assert!(reports.all(|(_, report)| report.votes.is_unused()), "a host has voted");
+}
+
 /// The host is cut off for a while, in both directions or only in one.
 pub(crate) fn cuts(run: &mut Run) {
     for _ in 0..2 {

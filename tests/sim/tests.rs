@@ -172,6 +172,11 @@ fn service_waits_for_a_late_disk_and_fails_over_from_a_missing_one() {
 }
 
 #[test]
+fn standby_takes_over_without_a_vote_during_an_upgrade() {
+    run_seeds("standby_deaths_during_an_upgrade", standby::deaths_during_an_upgrade, &[3]);
+}
+
+#[test]
 fn rebooted_coordinator_fails_over_on_the_word_of_another_host() {
     run_seeds("standby_deaths_with_a_reboot", standby::deaths_with_a_reboot, &[3]);
 }
@@ -245,10 +250,13 @@ fn sync_with_a_release_after_the_takeover_violates_the_invariant() {
     (1..=12).for_each(|seed| _ = run("sync_late_release", sync::late_release, seed, 3));
 }
 
-fn explore_data(hosts: data::Hosts, shared: data::Shared) {
+fn data_seeds() -> std::ops::Range<u64> {
     let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
-    let seeds = first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS);
-    data::explore(data::Setup { hosts, shared }, seeds);
+    first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS)
+}
+
+fn explore_data(hosts: data::Hosts, shared: data::Shared) {
+    data::explore(data::Setup { hosts, shared }, data_seeds());
 }
 
 #[test]
@@ -473,6 +481,11 @@ fn owner_waits_for_a_takeover_whose_coordinator_was_cut_off() {
 #[test]
 fn claim_that_was_never_stored_supersedes_no_owner() {
     [2, 3, 5].into_iter().for_each(data::votes::claim_on_a_full_disk);
+}
+
+#[test]
+fn no_fault_during_a_vote_loses_a_later_write() {
+    data_seeds().for_each(data::votes::random_faults);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_logic::Rng;
 use muster_logic::core::{Core, Event};
 use muster_model::{Moment, WallSeconds};
 
@@ -63,7 +64,8 @@ pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
     for fault in [Action::PowerOffOwner, Action::LoseDisk] {
         let (mut model, owner, standby) = fail(n_hosts, fault);
         let hidden = run_until(&mut model, stage);
-        model.world.isolate_at_once(hidden);
+        model.world.isolate(hidden);
+        model.world.drop_messages_from(hidden);
         let has_won = stage != Stage::Claimed;
         assert_eq!(resumes(&mut model, owner), !has_won, "{fault:?} on {n_hosts} hosts");
         model.take((0, Action::Heal, RECOVERY_MILLIS));
@@ -92,7 +94,7 @@ pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
 pub(crate) fn removed_winner() {
     let (mut model, owner, _) = fail(3, Action::PowerOffOwner);
     let winner = run_until(&mut model, Stage::Won);
-    model.world.isolate_at_once(winner);
+    model.world.drop_messages_from(winner);
     model.take((0, Action::PowerOff(winner), 0));
     assert!(!resumes(&mut model, owner));
     let shop =
@@ -104,4 +106,36 @@ pub(crate) fn removed_winner() {
     model.world.event(owner, Event::Removed(id));
     model.removed = Some(winner);
     assert!(resumes(&mut model, owner));
+}
+
+/// Applies a few faults within milliseconds of the first claim, and then brings the owner back.
+pub(crate) fn random_faults(seed: u64) {
+    println!("seed {seed}");
+    let mut rng = Rng::new(seed);
+    let mut below = |n: usize| rng.below(n as u64) as usize;
+    let hosts = [Hosts::Auto(2), Hosts::Auto(3), Hosts::Auto(5), Hosts::TwoCopies][below(4)];
+    let setup = Setup { hosts, shared: Shared::Folder };
+    let mut model = Model::launch(setup, seed, true);
+    let owner = model.owner().expect("the apps run");
+    let failure = [Action::PowerOffOwner, Action::LoseDisk, Action::Unplug(owner)][below(3)];
+    model.take((0, failure, 17_000));
+    run_until(&mut model, Stage::Claimed);
+    for _ in 0..=below(3) {
+        model.advance(Duration::from_millis([0, 1, 2, 4, 8, 250][below(6)]));
+        let host = below(setup.n_hosts());
+        let faults = [
+            Action::Isolate(host),
+            Action::PowerOff(host),
+            Action::KillAgent(host),
+            Action::HangAgent(host),
+            Action::FillDisk(host),
+            Action::LoseDiskOf(host),
+        ];
+        if model.take((0, faults[below(faults.len())], 0)).is_some() {
+            model.world.drop_messages_from(host);
+        }
+    }
+    model.world.contents.unplugged.remove(&owner);
+    model.take((0, Action::PowerOn(owner), [1_000, 10_000, RECOVERY_MILLIS][below(3)]));
+    model.recover();
 }

@@ -49,6 +49,8 @@ pub(crate) struct SimHost {
     pub(crate) former_subnets: Vec<Ipv4Net>,
     /// Whether the host renumbers on a subnet conflict. Older versions do not.
     pub(crate) yields_subnet: bool,
+    /// Whether the host announces the ownership protocol. Released versions do not.
+    pub(crate) commits_moves: bool,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) availability: Availability,
     pub(crate) memory: u64,
@@ -246,9 +248,8 @@ impl World {
         self.partition(&[host], &self.others(host));
     }
 
-    /// Like [`Self::isolate`], but also drops the host's messages that are in flight.
-    pub(crate) fn isolate_at_once(&mut self, host: usize) {
-        self.isolate(host);
+    /// Drops a host's messages that are in flight.
+    pub(crate) fn drop_messages_from(&mut self, host: usize) {
         self.queue.retain(|_, it| !matches!(**it, SimEvent::Deliver { from, .. } if from == host));
     }
 
@@ -907,6 +908,7 @@ impl SimHost {
             subnet: nth_subnet(pool, index as u32).expect("the pool has so many"),
             former_subnets: Vec::new(),
             yields_subnet: true,
+            commits_moves: true,
             labels: BTreeMap::new(),
             availability: Availability::Active,
             memory: 8 << 30,
@@ -949,6 +951,7 @@ impl SimHost {
             disk_full: self.is_disk_full,
             store_failing: self.writes.is_failing,
             yields_subnet: self.yields_subnet,
+            commits_moves: self.commits_moves,
             inventory: self.inventory.clone(),
             ..HostFacts::new(self.name.clone(), self.address, self.subnet)
         }
