@@ -295,6 +295,11 @@ fn witness_tells_the_old_host_of_a_promotion() {
 }
 
 #[test]
+fn witness_replaces_the_majority_of_a_cluster_that_has_just_shrunk() {
+    run_seeds("witness_power_cut_after_a_removal", witness::power_cut_after_a_removal, &[3]);
+}
+
+#[test]
 fn witness_may_be_wiped_or_restored() {
     run_seeds("witness_restored_witness", witness::restored_witness, &[2]);
 }

@@ -140,6 +140,18 @@ pub(crate) fn promotion(run: &mut Run) {
     expect_steady(run, Some(to), "the old host was removed");
 }
 
+/// The host of the database loses power just after the cluster has shrunk to two hosts.
+pub(crate) fn power_cut_after_a_removal(run: &mut Run) {
+    let from = standby::setup(run, true);
+    let lost = run.world.others(from)[0];
+    run.world.power_off(lost);
+    run.world.event(from, Event::Removed(run.world.hosts[lost].id.clone()));
+    run.world.set_witness(from, Some("first"));
+    advance(run, Duration::from_secs(12));
+    run.world.power_off(from);
+    run.expect_failover("db", from);
+}
+
 /// The witness is restored from a backup while the old host waits.
 pub(crate) fn restored_witness(run: &mut Run) {
     let (from, to) = setup(run, true);

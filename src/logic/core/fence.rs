@@ -222,11 +222,11 @@ impl Fence {
             let before = std::mem::replace(&mut self.members, members);
             self.former.push((now, before));
         }
-        let members = &self.members;
+        let (members, lease) = (&self.members, self.peer.as_ref().zip(self.renewed));
         self.former.retain(|(until, former)| {
             let others = former.intersection(members).count() > 1;
             let is_known = now.since(*until) >= FORMER_MEMBER_TTL
-                && can_drop_member_set(now, membership, former);
+                && can_drop_member_set(now, (membership, lease), former);
             former.len() >= MEMBERS_MIN && others && !is_known
         });
     }
@@ -327,11 +327,17 @@ impl Fence {
 }
 
 /// Returns true if a former member set can no longer form a quorum without this host, which reaches either a majority
-/// of that set or all of its remaining members.
-fn can_drop_member_set(now: Moment, membership: &Membership, former: &BTreeSet<HostId>) -> bool {
+/// of that set or all of its remaining members. `lease` has the peer and the last renewal, which counts as its answer.
+fn can_drop_member_set(
+    now: Moment,
+    (membership, lease): (&Membership, Option<(&HostId, Moment)>),
+    former: &BTreeSet<HostId>,
+) -> bool {
     let is_recent = |last: Option<Moment>| last.is_some_and(|it| now.since(it) < SLOW.contact);
-    let mut remaining = former.iter().filter_map(|host| membership.members().get(host));
-    is_recent(membership.last_majority(former)) || remaining.all(|one| is_recent(one.answered))
+    let renewed = |host: &HostId| lease.filter(|(peer, _)| *peer == host).map(|(_, at)| at);
+    let mut remaining = former.iter().filter_map(|host| membership.members().get_key_value(host));
+    is_recent(membership.last_majority(former))
+        || remaining.all(|(host, member)| is_recent(member.answered.max(renewed(host))))
 }
 
 /// Returns the groups with automatic failover that are moving to this host. Other hosts have to know that it fences them
