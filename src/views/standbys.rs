@@ -226,6 +226,10 @@ pub(super) fn annotate_standbys(
                     {
                         "; a failover needs the witness, so check `muster doctor`".to_owned()
                     }
+                    None if is_in_minority(view) => format!(
+                        "; this host may be the one that is cut off, so switch the other one off \
+                         before `muster volume failover {name}` fails over to {copy}{gap}"
+                    ),
                     None => format!("; `muster volume failover {name}` fails over to {copy}{gap}"),
                 };
                 replica.reason.get_or_insert_default().push_str(&advice);
@@ -272,6 +276,12 @@ fn advice_without_successor(view: &ClusterView<'_>, group: &Group, from: &HostId
              `muster host forget --force {from}`"
         ),
     }
+}
+
+/// Returns true if the hosts that this host does not reach could be a majority.
+fn is_in_minority(view: &ClusterView<'_>) -> bool {
+    2 * view.hosts.values().filter(|host| host.liveness == Liveness::Dead).count()
+        > view.hosts.len()
 }
 
 /// Returns the name of a live host that cannot store its state.

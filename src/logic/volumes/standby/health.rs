@@ -65,12 +65,8 @@ impl TooFewHosts {
 pub fn with_too_few_hosts(view: &ClusterView<'_>, now: WallSeconds) -> Vec<TooFewHosts> {
     let check = |((revision, plan), group): ((&SealedRevision, &Plan), Group)| {
         let owner = group.host(&plan.pins)?;
-        TooFewHosts::of(
-            view,
-            &group,
-            Some(owner),
-            keepers(view, (revision, &group), owner, now).len(),
-        )
+        let n_keepers = keepers(view, (revision, &group), owner, now).len();
+        TooFewHosts::of(view, &group, Some(owner), n_keepers)
     };
     all_groups(view).filter_map(check).collect()
 }
