@@ -998,4 +998,18 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
         21_000_075,
         &[(0, LoseDisk, 20_000), (2, LoseDiskOf(2), 8_000)],
     ),
+    (
+        "failure of the owner just after an app has added its volume to a shared set",
+        (Hosts::Witness, Shared::Folder),
+        22_000_076,
+        &[
+            (1, Promote, 1_500),
+            (0, FillDisk(1), 200),
+            (1, DownWithVolumes(Shop), 1_500),
+            (0, Down(Shop), 1_500),
+            (1, Up(Shop, 2), 200),
+            (1, Unplug(0), 200),
+            (1, Interrupt(41, Mishap::PeerCrash), 20_000),
+        ],
+    ),
 ];

@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::sync_gaps::database_ahead_of;
-use super::{Group, local_groups, successor};
+use super::{Group, groups, local_groups, successor};
 use crate::view::ClusterView;
 use crate::volumes::missing::{is_deliberate, lacks};
 use crate::volumes::snapshots::is_on_trial;
+use crate::volumes::snapshots::sources::mounts;
 use muster_model::{HostId, Revision, StandbyCopy, WallSeconds};
 
 /// Like [`successor`], but only returns a copy that is not overdue, and that would undo neither a deliberate change nor
-/// the commits of a database that is catching up.
+/// the commits of a database that is catching up. It must not split the data of another app either.
 pub fn automatic_successor<'a>(
     view: &ClusterView<'a>,
     (revision, group): (&Revision, &Group),
@@ -22,10 +23,20 @@ pub fn automatic_successor<'a>(
 ) -> Option<(&'a HostId, &'a StandbyCopy)> {
     let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
     let newest = successor(view, (revision, group), (from, number), None);
-    let newest = newest.filter(|_| !is_deliberate(view, from, group));
+    let newest =
+        newest.filter(|_| !is_deliberate(view, from, group) && !is_part_of_larger_set(view, group));
     let newest =
         newest.filter(|(_, copy)| database_ahead_of(view, (revision, group), copy).is_none());
     newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
+}
+
+/// Returns true if an app has added its own data to a group, whose revision does not list that data yet.
+fn is_part_of_larger_set(view: &ClusterView<'_>, group: &Group) -> bool {
+    group.followers(view).any(|other| {
+        let theirs = groups(other).into_iter().filter(|it| it.volumes.contains_key(group.name()));
+        let mut names = theirs.flat_map(|it| it.volumes.into_keys());
+        names.any(|name| !group.volumes.contains_key(&name) && mounts(other, &name))
+    })
 }
 
 /// Returns this host's [`HostStandbys::overdue`](muster_model::HostStandbys::overdue), and the time until another copy
