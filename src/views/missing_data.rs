@@ -46,7 +46,7 @@ pub(super) fn annotate(
         let host = view.host_name(host);
         let promote =
             format!("`muster volume failover {volume}` fails over to the copy on `{host}`");
-        let is_auto = group.rules.auto && votes::is_supported(view);
+        let is_auto = group.rules.auto && votes::all_can_vote(view);
         Some(match automatic_successor(view, subject, source) {
             _ if !is_auto || is_deliberate(view, from, &group) => promote,
             Some(_) => format!("unless it is back soon, the copy on `{host}` takes over"),

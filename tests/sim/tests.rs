@@ -489,7 +489,7 @@ fn claim_that_was_never_stored_supersedes_no_owner() {
 }
 
 #[test]
-fn no_fault_during_a_vote_loses_a_later_write() {
+fn faults_during_a_vote_lose_no_later_write() {
     data_seeds().for_each(data::votes::random_faults);
 }
 

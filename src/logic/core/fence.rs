@@ -327,7 +327,7 @@ impl Fence {
 }
 
 /// Returns true if a former member set can no longer form a quorum without this host, which reaches either a majority
-/// of that set or all of its remaining members. `lease` has the peer and the last renewal, which counts as its answer.
+/// of that set or all of its remaining members. A lease renewal on the witness counts as an answer from the peer.
 fn can_drop_member_set(
     now: Moment,
     (membership, lease): (&Membership, Option<(&HostId, Moment)>),

@@ -88,7 +88,7 @@ impl MissingData {
         awaited.retain(|name, need| need.is_active && own.facts.missing_data.contains_key(name));
         let groups = local_groups(view).filter(|(_, group)| {
             group.rules.auto
-                && votes::is_supported(view)
+                && votes::all_can_vote(view)
                 && lacks(view, view.me, group)
                 && awaited.keys().any(|name| group.contains(name))
         });

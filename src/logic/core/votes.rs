@@ -26,7 +26,7 @@ pub(super) fn hold_contested(desired: &mut [Desired<'_>], view: &ClusterView<'_>
 }
 
 impl Core {
-    /// Makes, withdraws and votes for claims. Must follow the reconciliation, which decides what this host has given up.
+    /// Updates this host's claims and votes. Must run after `reconcile`, which updates `given_up`.
     pub(super) fn vote(&mut self, now: Now, out: &mut Vec<Effect>) {
         let may_need_vote = |(host, report): (&HostId, &HostStandbys)| {
             !report.votes.ballots.is_empty()
@@ -38,7 +38,7 @@ impl Core {
         }
         let view = self.view().with_clock(now.wall, &self.announced_since);
         let (mut failures, wait) = failures(&view);
-        // Until the engine has answered, what this host has given up is a report of its previous agent.
+        // Until the engine has answered, `given_up` is left over from the previous agent.
         failures.retain(|set, _| self.observed || set.from != self.me);
         // A vote that is only published once the disk has room could stop an owner that has resumed.
         failures.retain(|_, _| !self.steps_aside);

@@ -125,7 +125,7 @@ impl<'a> Planner<'a> {
         let (source, left) = ((&from, number), time_until_stopped(self.view, group, &from));
         let is_prediction = self.view.outage.is_some();
         let decides_alone = is_prediction
-            || !votes::is_supported(self.view) && self.view.liveness(&from) == Liveness::Dead;
+            || !votes::all_can_vote(self.view) && self.view.liveness(&from) == Liveness::Dead;
         let found = match (self.requested_host(group), left.filter(|_| decides_alone)) {
             (Some(host), _) => manual_successor(self.view, subject, source, Some(host)),
             // `whatif` must not wait: hosts only verify their copies after a real failure.

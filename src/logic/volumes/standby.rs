@@ -1,5 +1,5 @@
 //! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
-//! can take over. [`votes`] decides when, and [`work`] says what this host has to do.
+//! can take over. [`votes`] decides automatic takeovers, and [`work`] lists this host's tasks.
 
 pub mod damage;
 pub mod fallback;

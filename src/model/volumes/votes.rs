@@ -45,11 +45,6 @@ impl HostVotes {
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
     }
-
-    /// Returns the host's ballot for a set.
-    pub fn ballot(&self, set: &FailedSet) -> Option<&Ballot> {
-        self.ballots.iter().find(|ballot| ballot.set == *set)
-    }
 }
 
 impl Ballot {

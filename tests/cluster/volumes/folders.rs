@@ -446,7 +446,7 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
 }
 
 #[test]
-fn app_starts_over_on_the_host_of_its_project_after_losing_the_one_that_it_moved_to() {
+fn up_starts_over_after_the_failover_target_is_removed() {
     let app = CACHE.replace("/d/anonymous", "'/srv/uploads:/d', 'own:/own'") + "volumes: {own: }";
     let cluster = &setup(&["busybox:1"], "mkdir uploads && touch uploads/x", &[("gallery", &app)]);
     let run = |line: &str| sh(cluster, "h1", line);

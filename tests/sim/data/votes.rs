@@ -1,4 +1,4 @@
-//! Faults in the middle of a vote on a takeover, after which the old owner returns.
+//! Injects faults during a takeover vote, then brings the old owner back.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(crate) enum Stage {
 }
 
 /// Returns the first host that has reached a stage.
-fn host_at(world: &World, stage: Stage) -> Option<usize> {
+fn first_to_reach(world: &World, stage: Stage) -> Option<usize> {
     world.hosts.iter().position(|host| {
         let Some(state) = host.core.as_ref().map(Core::state) else { return false };
         let mut ballots = state.standbys_of(&host.id).into_iter().flat_map(|it| &it.votes.ballots);
@@ -35,7 +35,7 @@ fn host_at(world: &World, stage: Stage) -> Option<usize> {
 }
 
 /// Applies a fault to the owner, and runs until just before the takeover is due. Returns the owner and the standby host.
-fn fail(n_hosts: usize, fault: Action) -> (Model, usize, usize) {
+fn fail_owner(n_hosts: usize, fault: Action) -> (Model, usize, usize) {
     let mut model =
         Model::launch(Setup { hosts: Hosts::Auto(n_hosts), shared: Shared::Folder }, 1, true);
     let owner = model.owner().expect("the apps run");
@@ -47,8 +47,8 @@ fn fail(n_hosts: usize, fault: Action) -> (Model, usize, usize) {
 
 fn run_until(model: &mut Model, stage: Stage) -> usize {
     let until = model.world.now + Duration::from_millis(RECOVERY_MILLIS);
-    model.world.run_until(until, |world| host_at(world, stage).is_some());
-    host_at(&model.world, stage).unwrap_or_else(|| panic!("no takeover was {stage:?}"))
+    model.world.run_until(until, |world| first_to_reach(world, stage).is_some());
+    first_to_reach(&model.world, stage).unwrap_or_else(|| panic!("no takeover was {stage:?}"))
 }
 
 /// Brings the owner back with its disk, and returns true if it resumes.
@@ -59,10 +59,10 @@ fn resumes(model: &mut Model, owner: usize) -> bool {
 }
 
 /// Cuts off the first host that reaches a stage, before it can tell anybody. The owner only resumes if no majority has
-/// voted, and the end of the partition undoes none of its later writes.
+/// voted, and its later writes survive when the partition heals.
 pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
     for fault in [Action::PowerOffOwner, Action::LoseDisk] {
-        let (mut model, owner, standby) = fail(n_hosts, fault);
+        let (mut model, owner, standby) = fail_owner(n_hosts, fault);
         let hidden = run_until(&mut model, stage);
         model.world.isolate(hidden);
         model.world.drop_messages_from(hidden);
@@ -78,9 +78,9 @@ pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
 /// Fills the disk of the standby host, which only notices when it tries to store its claim. That claim must not take
 /// effect once the disk has room again.
 pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
-    let (mut rehearsal, ..) = fail(n_hosts, Action::PowerOffOwner);
+    let (mut rehearsal, ..) = fail_owner(n_hosts, Action::PowerOffOwner);
     run_until(&mut rehearsal, Stage::Claimed);
-    let (mut model, owner, standby) = fail(n_hosts, Action::PowerOffOwner);
+    let (mut model, owner, standby) = fail_owner(n_hosts, Action::PowerOffOwner);
     model.world.run_until(Moment(rehearsal.world.now.0 - 1), |_| false);
     model.take((0, Action::FillDisk(standby), 0));
     assert_eq!(run_until(&mut model, Stage::Claimed), standby);
@@ -92,7 +92,7 @@ pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
 
 /// Loses the winner of a vote for good. Removing it frees its voters, and the owner with them.
 pub(crate) fn removed_winner() {
-    let (mut model, owner, _) = fail(3, Action::PowerOffOwner);
+    let (mut model, owner, _) = fail_owner(3, Action::PowerOffOwner);
     let winner = run_until(&mut model, Stage::Won);
     model.world.drop_messages_from(winner);
     model.take((0, Action::PowerOff(winner), 0));
@@ -108,7 +108,7 @@ pub(crate) fn removed_winner() {
     assert!(resumes(&mut model, owner));
 }
 
-/// Applies a few faults within milliseconds of the first claim, and then brings the owner back.
+/// Injects up to three faults right after the first claim, then brings the owner back.
 pub(crate) fn random_faults(seed: u64) {
     println!("seed {seed}");
     let mut rng = Rng::new(seed);

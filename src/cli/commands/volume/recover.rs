@@ -34,7 +34,7 @@ pub(super) struct RecoverArgs {
     pub(super) host: Option<String>,
 }
 
-/// Like [`super::data_name`], but does not take `HOST:/path` for a relative path.
+/// Like [`super::data_name`], but leaves `HOST:/path` unchanged.
 fn copy_name(text: &str) -> std::io::Result<String> {
     match split_host(text) {
         (Some(_), _) => Ok(text.to_owned()),

@@ -30,7 +30,7 @@ pub fn automatic_successor<'a>(
     newest.filter(|(_, copy)| limit.is_none_or(|limit| copy.at > *limit))
 }
 
-/// Returns true if an app has added its own data to a group, whose revision does not list that data yet.
+/// Returns true if another app has added data to a group, and the group's own revision does not list it yet.
 fn is_part_of_larger_set(view: &ClusterView<'_>, group: &Group) -> bool {
     group.followers(view).any(|other| {
         let theirs = groups(other).into_iter().filter(|it| it.volumes.contains_key(group.name()));

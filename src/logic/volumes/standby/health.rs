@@ -41,7 +41,7 @@ pub struct TooFewHosts {
 }
 
 impl TooFewHosts {
-    /// Checks a group whose data is on `owner`, if it exists yet. Having no host at all is [`Overdue`] instead.
+    /// Checks one group. `owner` is `None` before its first deployment. No eligible host at all counts as [`Overdue`].
     pub fn of(
         view: &ClusterView<'_>,
         group: &Group,

@@ -1,8 +1,8 @@
-//! Decides automatic takeovers with [`muster_data::step`]: the host with the best copy makes a claim, and wins once a
-//! majority has stored a vote for it. Plans only record the result.
+//! Decides automatic takeovers with [`muster_data::step`]. The host with the best copy makes a claim, and wins once a
+//! majority has persisted its votes. Plans only record the result.
 //!
-//! A vote binds its host until the claimant withdraws or a plan has the takeover. An owner that returns meets a voter in
-//! any majority, so it cannot resume while a takeover that it has not heard of may have won.
+//! A vote is binding until the claimant withdraws or the takeover is in a plan. Any two majorities overlap, so a
+//! returning owner learns of every claim that may have won before it resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,14 +30,14 @@ pub(crate) const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
 pub(crate) type Failures = BTreeMap<FailedSet, Option<(AppName, Takeover)>>;
 
 /// Returns true if all hosts can vote. Until then, coordinators decide alone, and only take over from dead hosts.
-pub fn is_supported(view: &ClusterView<'_>) -> bool {
+pub fn all_can_vote(view: &ClusterView<'_>) -> bool {
     outdated_host(view).is_none()
 }
 
-/// Returns the sets that may be taken over now, and the time until there may be another one.
+/// Returns the sets that are ready for a takeover, and the time until the next one is.
 pub(crate) fn failures(view: &ClusterView<'_>) -> (Failures, Option<Duration>) {
     let (mut failures, mut waits) = (Failures::new(), Vec::new());
-    for (revision, plan) in running_apps(view).filter(|_| is_supported(view)) {
+    for (revision, plan) in running_apps(view).filter(|_| all_can_vote(view)) {
         for group in groups(revision) {
             let from = group.source(view, &plan.pins);
             let Some(from) = from.filter(|from| group.has_failed_on(view, from)) else { continue };
@@ -64,7 +64,7 @@ pub(crate) fn failures(view: &ClusterView<'_>) -> (Failures, Option<Duration>) {
 pub(crate) fn next(view: &ClusterView<'_>, failures: &Failures, is_stored: bool) -> HostVotes {
     let own = votes_of(view, view.me).cloned().unwrap_or_default();
     let (open, closed): (Vec<_>, _) = own.ballots.iter().partition(|it| is_open(view, &it.set));
-    // Voters that have not seen the plan yet would take a missing ballot for a withdrawal.
+    // Voters that have not seen the plan yet would read a dropped ballot as a withdrawal.
     let is_awaited = |ballot: &&Ballot| {
         let claim = Some(ballot.claim());
         ballot.won.is_some()
@@ -98,7 +98,7 @@ pub(crate) fn won<'a>(
     })
 }
 
-/// Returns the data that this host may not write, each with the claimant that has won it or may have.
+/// Returns the volumes that a claim blocks on this host, each with its claimant.
 pub fn contested<'a>(view: &ClusterView<'a>) -> BTreeMap<&'a String, &'a HostId> {
     // A dead voter cannot drop its vote for a claim that has been withdrawn since.
     let current = ballots(view).filter(|(host, ballot)| {
@@ -125,7 +125,7 @@ fn ballots<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (&'a HostId, &'a 
     all.filter(move |(_, ballot)| !state.is_removed(&ballot.claim().claimant))
 }
 
-/// Returns true until this host knows of a later takeover of a set.
+/// Returns true if this host knows of no later takeover of a set.
 fn is_open(view: &ClusterView<'_>, set: &FailedSet) -> bool {
     let done = view.state.standbys_of(view.me).map(|own| &own.done);
     let last = |volume: &String| {
@@ -191,7 +191,7 @@ impl Election<'_> {
         }
     }
 
-    /// Returns true if no claim can have won: a majority is in contact with this host, and has voted for none.
+    /// Returns true if this host reaches a majority that has not voted, which rules out a winning claim.
     fn may_write(&self) -> bool {
         let holdings = vec![self.holding(Role::Owner)];
         let ledger = Ledger { holdings, ..self.ledger_of(self.view.me) };
