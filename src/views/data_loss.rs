@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use muster_api::{Advice, Refusal};
 use muster_logic::view::ClusterView;
-use muster_logic::volumes::lost::{given_up_by_accident, lost_data};
+use muster_logic::volumes::lost::{given_up_by_accident, lost_data, newest_local_copy};
 use muster_logic::volumes::standby::{Group, groups};
 use muster_model::{Intent, Revision, SealedRevision};
 
@@ -13,7 +13,7 @@ pub fn refusal(view: &ClusterView<'_>, requested: &Revision) -> Option<Refusal> 
     let data = given_up_by_accident(view, requested)?;
     Some(Refusal {
         message: format!("`{data}` was on a host that has been removed"),
-        hint: Some(recovery_hint(requested)),
+        hint: Some(recovery_hint(view, requested, data)),
         image: None,
     })
 }
@@ -24,7 +24,7 @@ pub fn advice(view: &ClusterView<'_>, requested: &Revision) -> Vec<Advice> {
         message: format!(
             "the app starts over without its data on the removed host, such as `{data}`"
         ),
-        hint: Some(recovery_hint(requested)),
+        hint: Some(recovery_hint(view, requested, data)),
     });
     let replicas = view.statuses().map(|(_, status)| status).filter(|status| {
         requested.intent == Intent::Remove && status.replica.app == requested.app && status.own_data
@@ -57,6 +57,34 @@ pub fn reduced_protection(view: &ClusterView<'_>, requested: &SealedRevision) ->
     groups(requested).iter().filter_map(advise).collect()
 }
 
-fn recovery_hint(Revision { app, .. }: &Revision) -> String {
-    format!("to get its backup back, run `muster down -p {app}`, then `muster restore {app}`")
+fn recovery_hint(view: &ClusterView<'_>, Revision { app, .. }: &Revision, data: &str) -> String {
+    let backup =
+        format!("to get its backup back, run `muster down -p {app}`, then `muster restore {app}`");
+    Vec::from_iter(recovery_from_copy(view, data).into_iter().chain([backup])).join("; ")
+}
+
+/// Says how to continue from the best copy of a removed host's data, if another host has one.
+pub(crate) fn recovery_from_copy(view: &ClusterView<'_>, data: &str) -> Option<String> {
+    let standby = view.state.standbys().find(|(_, report)| {
+        report
+            .copies
+            .values()
+            .any(|copy| copy.volumes.contains(data) && view.state.is_removed(&copy.from))
+    });
+    if let Some((host, _)) = standby {
+        return Some(format!(
+            "`muster up` turns its standby copy on `{}` into a local copy, which `muster volume recover` puts back",
+            view.host_name(host)
+        ));
+    }
+    if let Some(host) = view.volume_host(data) {
+        return Some(format!(
+            "`muster up` continues with the older or different files on `{}`",
+            view.host_name(host)
+        ));
+    }
+    let name = newest_local_copy(view, data)?;
+    Some(format!(
+        "to continue from older data, run `muster up`, then `muster volume recover {name}`"
+    ))
 }

@@ -40,8 +40,9 @@ use self::completion::{
 };
 pub use self::errors::{revision_error, too_old};
 pub use self::host_list::host_list;
+pub use self::replicas::waiting_reason;
 use self::replicas::{
-    failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_reason, waiting_view,
+    failed_move, from_status, image, parse_replica, set_lan_addresses, waiting_view,
 };
 use self::rollouts::{current_targets, rollout};
 pub use self::shorten::shorten;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::data_loss::recovery_from_copy;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_model::{
@@ -74,12 +75,12 @@ fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String
 }
 
 /// Returns why a replica waits. The plan only has the id of a host that was removed.
-pub(super) fn waiting_reason(view: &ClusterView<'_>, waiting: &Waiting) -> String {
+pub fn waiting_reason(view: &ClusterView<'_>, waiting: &Waiting) -> String {
     match waiting {
         Waiting::DataOnDeadHost { data, host } if view.state.is_removed(&host.as_str().into()) => {
-            format!(
-                "`{data}` was on a host that has been removed; `muster up` starts over without it"
-            )
+            let remedy = recovery_from_copy(view, data)
+                .unwrap_or_else(|| "`muster up` starts over without it".to_owned());
+            format!("`{data}` was on a host that has been removed; {remedy}")
         }
         other => other.to_string(),
     }

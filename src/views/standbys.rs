@@ -171,8 +171,10 @@ pub(super) fn annotate_standbys(
             let waits = plan.waiting.get(&replica.replica.to_string());
             let name = group.name();
             let database = database_name(&revision.app, &replica.replica.service);
-            let is_waiting =
-                is_interrupted || matches!(waits, Some(Waiting::DataOnDeadHost { .. }));
+            // Nothing fails over from a removed host, and the replica's reason has the remedy for that.
+            let is_waiting = (is_interrupted
+                || matches!(waits, Some(Waiting::DataOnDeadHost { .. })))
+                && from.is_none_or(|from| !view.state.is_removed(from));
             let claimant = group.volumes.keys().find_map(|volume| contested.get(volume));
             if let Some(host) = claimant.filter(|host| view.liveness(host) == Liveness::Dead)
                 && let Some(reason) = &mut replica.reason

@@ -345,7 +345,7 @@ fn run_view(
         let plan = plan?;
         let replica = ReplicaId { app: plan.app.clone(), service: name.clone(), index: number };
         if let Some(waiting) = plan.waiting.get(&replica.to_string()) {
-            return Some(waiting.to_string());
+            return Some(muster_views::waiting_reason(view, waiting));
         }
         let assignment = plan.assignments.iter().find(|a| a.replica == replica)?;
         view.status(assignment)?.reason.clone()

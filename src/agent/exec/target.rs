@@ -109,7 +109,7 @@ pub(super) fn find_replica(
         Some(index) => no_replica(view, plan, (app, service, index), (*required, &all)),
         None => {
             let why = all.iter().find_map(|assignment| not_running_reason(view, assignment));
-            let why = why.or_else(|| pending_reason(plan?, app, service, None));
+            let why = why.or_else(|| pending_reason(view, plan?, app, service, None));
             let state = match required {
                 RequiredState::Ready => "is ready",
                 RequiredState::Running => "is running",
@@ -141,7 +141,7 @@ fn no_replica(
     (need, found): (RequiredState, &[&Assignment]),
 ) -> ApiError {
     let why = found.iter().find_map(|assignment| not_running_reason(view, assignment));
-    let why = why.or_else(|| pending_reason(plan?, app, service, Some(index)));
+    let why = why.or_else(|| pending_reason(view, plan?, app, service, Some(index)));
     if !found.is_empty() || why.is_some() {
         let required = match need {
             RequiredState::Ready => "is not ready",
@@ -184,6 +184,7 @@ fn not_running_reason(view: &ClusterView<'_>, assignment: &Assignment) -> Option
 
 /// Returns why a replica has no host yet.
 fn pending_reason(
+    view: &ClusterView<'_>,
     plan: &Plan,
     app: &AppName,
     service: &ServiceName,
@@ -195,7 +196,9 @@ fn pending_reason(
         rest.is_some_and(|found| index.is_none_or(|index| index == found))
     };
     let mut waiting = plan.waiting.iter();
-    waiting.find(|(name, _)| is_selected(name)).map(|(_, waiting)| waiting.to_string())
+    waiting
+        .find(|(name, _)| is_selected(name))
+        .map(|(_, waiting)| muster_views::waiting_reason(view, waiting))
 }
 
 /// Returns the place of a replica on the host with this name.

@@ -18,8 +18,9 @@ use muster_api::{Action, ApiError, Change, Liveness, Removal, RemoveRequest, Vol
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::lost::newest_local_copy;
 use muster_logic::volumes::uses::{current_on, needs_up_without};
-use muster_logic::volumes::{aside, last_run, may_mount};
+use muster_logic::volumes::{last_run, may_mount};
 use muster_model::{AppName, HostId, Intent, Plan, WallSeconds, is_path_name};
 use muster_views::hosts::unknown_host_hint;
 use muster_views::{format_age, preview};
@@ -248,11 +249,7 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
         let standby_on = copies.max().map(|(_, keeper)| after.host_name(keeper));
         let needs_up =
             plan.intent != Intent::Run || needs_up_without(after, &plan.app, &name, host);
-        let all = after.hosts.values().flat_map(|other| &other.facts.volumes);
-        let aside = all
-            .filter(|one| aside::split(one).is_some_and(|(original, _)| original == name))
-            .max()
-            .cloned();
+        let aside = newest_local_copy(after, &name).cloned();
         LostVolume {
             name,
             copy_on: other.map(|host| after.host_name(host)),

@@ -1,5 +1,6 @@
-//! Decides whether a change may go on without data that was on a removed host.
+//! Data that was on a removed host: whether a change may go on without it, and what is left of it.
 
+use super::aside;
 use crate::state::State;
 use crate::view::ClusterView;
 use muster_model::{Intent, Revision, Waiting};
@@ -22,4 +23,10 @@ pub fn lost_data<'s>(state: &'s State, requested: &Revision) -> Option<&'s Strin
         let Waiting::DataOnDeadHost { data, host } = waiting else { return None };
         state.is_removed(&host.as_str().into()).then_some(data)
     })
+}
+
+/// Returns the name of the copy of a volume or folder that was set aside last, on any host.
+pub fn newest_local_copy<'a>(view: &ClusterView<'a>, name: &str) -> Option<&'a String> {
+    let all = view.hosts.values().flat_map(|host| &host.facts.volumes);
+    all.filter(|one| aside::split(one).is_some_and(|(original, _)| original == name)).max()
 }

@@ -432,7 +432,8 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     sh(cluster, "h1", "MUSTER host forget --yes --force h2").assert_exit(0, "after `muster up`");
     run("h1", "MUSTER host activate --detach h1");
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
-        run("h1", "MUSTER ps -p gallery").contains("`muster up` starts over")
+        run("h1", "MUSTER ps -p gallery")
+            .contains("turns its standby copy on `h1` into a local copy")
     });
     for command in ["restart", "stop", "start"] {
         sh(cluster, "h1", &format!("MUSTER {command} -p gallery"))
@@ -465,14 +466,14 @@ fn up_starts_over_after_the_failover_target_is_removed() {
     });
     run("MUSTER host activate --detach h1 && rm -f uploads && mkdir uploads").success();
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {
-        run("MUSTER ps -p gallery").stdout.contains("`muster up` starts over")
+        run("MUSTER ps -p gallery").stdout.contains("was on a host that has been removed")
     });
 
     run("MUSTER volume recover h2:/srv/uploads").assert_exit(1, "from that folder on `h2`");
     wait_for("the folder is recovered", LONG_TIMEOUT, || {
         let recovered = run("MUSTER volume recover -y /srv/uploads.old-*");
         assert_ne!(recovered.code, 0, "the service is not running: {recovered:?}");
-        recovered.stderr.contains("`muster up` starts over")
+        recovered.stderr.contains("`muster up`")
     });
     run("cd gallery && MUSTER up && MUSTER exec -T cache cat /d/x").success();
 }
