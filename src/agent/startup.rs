@@ -118,7 +118,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         supervisor,
     );
     let mover = Arc::new(Mover::new(agent.storage.clone(), transport.clone()));
-    let pauses = PausedContainers::load(&agent.config.data_dir);
+    let pauses = PausedContainers::load(&agent.config.socket, &agent.config.data_dir);
     let adoptions = Adoptions::load(Arc::clone(&agent.engine), &agent.config.data_dir);
     let archive = Archive::start(&agent.config.data_dir, agent.config.keep_logs, supervisor);
     let paths = muster_docker_api::Paths::new(&agent.config.data_dir, &agent.config.docker);

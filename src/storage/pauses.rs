@@ -1,5 +1,6 @@
-//! Containers that this agent has paused briefly. The core treats them as running. The list is written to disk before
-//! any of them is paused, so that the next agent can resume them if this one dies.
+//! Containers that this agent has paused briefly. The core treats them as running. The list is written to a file before
+//! any of them is paused, so that the next agent can resume them if this one dies. A pause ends with a reboot, so the
+//! file belongs in `/run`, where a full or stalled disk cannot hold up a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,8 +13,8 @@ use crate::disk::blocking;
 use muster_model::{Container, ContainerState, Health};
 use muster_os::write_private;
 
-/// File with the names.
-const FILE: &str = "paused.json";
+/// The file in the data folder in which released versions keep the list.
+const LEGACY_FILE: &str = "paused.json";
 /// Longest time for which a starting container postpones a pause. It covers a health check every five minutes.
 const POSTPONE_MAX: Duration = Duration::from_secs(330);
 
@@ -21,6 +22,7 @@ const POSTPONE_MAX: Duration = Duration::from_secs(330);
 #[derive(Debug)]
 pub struct PausedContainers {
     file: PathBuf,
+    legacy_file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Since when each starting container has postponed a pause.
     starting: Mutex<BTreeMap<String, Instant>>,
@@ -29,15 +31,25 @@ pub struct PausedContainers {
 }
 
 impl PausedContainers {
-    /// Loads the containers that an earlier agent has paused.
-    pub fn load(folder: &Path) -> Arc<Self> {
-        let file = folder.join(FILE);
-        let names = std::fs::read(&file).ok().and_then(|text| {
-            let names = serde_json::from_slice(&text);
-            names.inspect_err(|error| tracing::error!(%error, "cannot read {FILE}")).ok()
-        });
-        let names = Mutex::new(names.unwrap_or_default());
-        Arc::new(Self { file, names, starting: Mutex::default(), lock: RwLock::new(()) })
+    /// Loads the containers that an earlier agent has paused. The list is next to the agent's socket.
+    pub fn load(socket: &Path, data_dir: &Path) -> Arc<Self> {
+        let (file, legacy_file) =
+            (socket.with_added_extension("paused"), data_dir.join(LEGACY_FILE));
+        let read = |path: &PathBuf| {
+            let names = serde_json::from_slice::<BTreeSet<String>>(&std::fs::read(path).ok()?);
+            names
+                .inspect_err(|error| tracing::error!(%error, "cannot read {}", path.display()))
+                .ok()
+        };
+        let names =
+            Mutex::new([&file, &legacy_file].into_iter().filter_map(read).flatten().collect());
+        Arc::new(Self {
+            file,
+            legacy_file,
+            names,
+            starting: Mutex::default(),
+            lock: RwLock::new(()),
+        })
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -49,16 +61,22 @@ impl PausedContainers {
         self.names().clone()
     }
 
-    /// Replaces the list. Returns once it is on disk.
+    /// Replaces the list. Returns once the file is written.
     pub async fn set(self: &Arc<Self>, names: BTreeSet<String>) -> Result<(), String> {
         let this = Arc::clone(self);
         let write = move || {
             let text = serde_json::to_vec(&names)?;
-            write_private(&this.file.with_extension("new"), &this.file, &text)?;
+            write_private(&this.file.with_added_extension("new"), &this.file, &text)?;
             *this.names() = names;
+            if this.legacy_file.exists() {
+                // If the file stays, the next agent only resumes containers that are not paused.
+                let _ = std::fs::remove_file(&this.legacy_file);
+            }
             Ok(())
         };
-        blocking(write).await.map_err(|error| format!("cannot write {FILE}: {error}"))
+        blocking(write)
+            .await
+            .map_err(|error| format!("cannot write {}: {error}", self.file.display()))
     }
 
     /// Returns a writer that should pass its first health check before it is paused. A pause ends Docker's start period
