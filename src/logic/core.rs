@@ -7,11 +7,14 @@
 //! `anti_entropy` finds what one of them lacks. `derive` computes operations and names, and `planning` plans.
 //! `network_changes` detects changes to the network configuration and names, and `acknowledgements` tracks whether all
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
-//! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
-//! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
-//! does for copies. `moves` advances moves of data, `shares` keeps data on file servers to one writer, and `snapshots`
-//! stops apps for their snapshots. `votes` takes part in the votes on automatic takeovers.
+//! resolves conflicts between subnets, and `stored` keeps configs and secrets.
+//!
+//! `access` decides whether a replica may run on its data. It asks `fence` about leases, `handover` and `moves` about
+//! data that changes hosts, `shares` about other writers on a file server, and `missing`, `snapshots` and `freeze` about
+//! data that is unavailable. `standby` notes what this host does for copies, and `votes` takes part in the votes on
+//! automatic takeovers.
 
+mod access;
 mod acknowledgements;
 mod anti_entropy;
 mod change;
@@ -51,8 +54,9 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
+use self::access::NotOwned;
 use self::acknowledgements::Acknowledgements;
-pub use self::event::{Effect, Event, Now};
+pub use self::event::{Effect, Event, Now, SLOW_WRITE_THRESHOLD, Wait};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
 use self::late_removals::LateRemovals;
@@ -178,6 +182,7 @@ pub struct Core {
     /// Volumes whose services are paused at the moment.
     paused: BTreeSet<String>,
     fence: Fence,
+    not_owned: NotOwned,
     missing: MissingData,
     moves: Moves,
     late_removals: LateRemovals,
@@ -185,8 +190,8 @@ pub struct Core {
     follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
     promoted: BTreeMap<String, FailoverRequest>,
-    /// When this host's latest votes count as stored, unless the write has failed.
-    votes_stored_at: Moment,
+    /// Number of changes to this host's votes, and how many of them are on disk.
+    vote_writes: (u64, u64),
     names: Option<Arc<NameTable>>,
     refused: BTreeSet<HostId>,
     members: BTreeSet<HostId>,
@@ -279,9 +284,10 @@ impl Core {
             frozen: BTreeMap::new(),
             paused: BTreeSet::new(),
             fence: Fence::new(now.moment),
+            not_owned: NotOwned::new(),
             follows_older_version,
             promoted: BTreeMap::new(),
-            votes_stored_at: now.moment,
+            vote_writes: (0, 0),
             missing: MissingData::default(),
             moves: Moves::default(),
             late_removals,

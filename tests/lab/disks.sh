@@ -41,6 +41,8 @@ mount_disk() { # HOST MOUNT_POINT
 
 # Makes all further access fail, and discards what is not on the disk yet: EXT4_IOC_SHUTDOWN with NOLOGFLUSH.
 shut_down_disk() { # HOST MOUNT_POINT
+  # Processes that wait for a stalled disk cannot be killed.
+  cmd_exec "$1" fsfreeze --unfreeze "$2" 2>/dev/null || true
   cmd_exec "$1" python3 -c 'import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))' "$2"
 }
@@ -81,7 +83,7 @@ cmd_disk() { # HOST MOUNT_POINT ACTION [MEGABYTES]
   disk=$(disk_path "$host" "$at")
   [[ $action == add || -e $disk.img ]] || fail "\`$host\` has no disk \`$at\`"
   case $action in
-    fill | free | read-only) is_ours "$host" "$at" || fail "\`$at\` is not mounted on \`$host\`" ;;
+    fill | free | read-only | stall | resume) is_ours "$host" "$at" || fail "\`$at\` is not mounted on \`$host\`" ;;
     wipe | revert)
       ! is_mounted "$host" "$at" || fail "unplug \`$at\` first, or switch \`$host\` off"
       await_detached "$disk" ;;
@@ -106,6 +108,8 @@ cmd_disk() { # HOST MOUNT_POINT ACTION [MEGABYTES]
     fill) cmd_exec "$host" dd if=/dev/zero of="$at/.lab-filler" bs=4k conv=fsync status=none 2>/dev/null || true ;;
     free) cmd_exec "$host" rm -f "$at/.lab-filler" ;;
     read-only) echo lab >"/sys/fs/ext4/$(basename "$(loop_device "$host" "$at")")/trigger_fs_error" ;;
+    stall) cmd_exec "$host" fsfreeze --freeze "$at" ;;
+    resume) cmd_exec "$host" fsfreeze --unfreeze "$at" ;;
     wipe) format_disk "$disk" ;;
     save)
       if is_ours "$host" "$at"; then cmd_exec "$host" fsfreeze --freeze "$at"; fi

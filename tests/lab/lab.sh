@@ -43,7 +43,7 @@ usage: lab.sh COMMAND
   partition A B, rejoin A B drop everything between A and B, stop dropping it
   oneway A B                drop what A sends to B; `rejoin` ends it
   disk H PATH add [MB]      give H a disk that is mounted at PATH, and loses unsynced writes in a power cut
-  disk H PATH ACTION        unplug, plug; fill, free; read-only; wipe; save, revert (to the saved image)
+  disk H PATH ACTION        unplug, plug; fill, free; stall, resume; read-only; wipe; save, revert
 environment:
   MUSTER_LAB_NAME  name of the lab (lab)     MUSTER_LAB_DIR  parent of its state (.lab)
   MUSTER_LAB_NET   X in 10.77.X.0/24 (0)     MUSTER_LAB_LAYERS  what new hosts start with (images.sh store)

@@ -174,6 +174,8 @@ enum Action {
     /// Pauses an agent for 30 s. Its containers keep running.
     HangAgent(usize),
     FillDisk(usize),
+    /// Makes the disk with an agent's state stop answering, until the next command.
+    StallDisk(usize),
     /// Unplugs the disk with the newest data of the folder.
     LoseDisk,
     /// Unplugs a host's disk for folders, which may hold a standby copy.
@@ -265,6 +267,7 @@ fn sequence(setup: Setup, seed: u64) -> Vec<Step> {
             (1, Action::KillAgent(host)),
             (1, Action::HangAgent(host)),
             (1, Action::FillDisk(host)),
+            (3, Action::StallDisk(host)),
             (4, Action::Interrupt(n_writes, mishap)),
             (1, Action::InterruptUpdate(number, Mishap::PowerCut)),
             (1, Action::InterruptUpdate(number, Mishap::Crash)),
@@ -338,6 +341,7 @@ impl Model {
             && self.world.contents.unplugged.is_empty()
             && self.world.contents.bad_disks.is_empty()
             && self.world.contents.mishaps.is_empty()
+            && self.world.hosts.iter().all(|host| host.writes.stall.is_none())
             && self.members().all(works)
     }
 
@@ -511,6 +515,7 @@ impl Model {
         self.world.contents.mishaps.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
+            self.world.end_stall(host);
             if with_power || self.world.hosts[host].powered {
                 self.revive(host);
             }
@@ -546,6 +551,7 @@ impl Model {
             Action::Isolate(host) => self.world.isolate(host),
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => self.world.pause(host, HANG_DURATION),
+            Action::StallDisk(host) => self.world.stall_disk(host),
             Action::FillDisk(host) => self.set_disk_full(host, true),
             Action::Interrupt(n_writes, mishap) => {
                 self.world.contents.mishaps.insert(Activity::Other, (n_writes, mishap));
@@ -555,6 +561,8 @@ impl Model {
             }
             Action::Heal => self.clear_faults(true),
             _ => {
+                // The command would wait for these disks.
+                self.members().for_each(|host| self.world.end_stall(host));
                 let n_hosts = self.world.hosts.len();
                 let mut hosts = (at..at + n_hosts).map(|host| host % n_hosts);
                 let at = hosts.find(|host| self.world.can_reach(*host, *host))?;
@@ -604,6 +612,7 @@ impl Model {
             | Action::KillAgent(_)
             | Action::HangAgent(_)
             | Action::FillDisk(_)
+            | Action::StallDisk(_)
             | Action::LoseDisk
             | Action::LoseDiskOf(_)
             | Action::Interrupt(..)

@@ -485,7 +485,17 @@ fn owner_waits_for_a_takeover_whose_coordinator_was_cut_off() {
 
 #[test]
 fn claim_that_was_never_stored_supersedes_no_owner() {
-    [2, 3, 5].into_iter().for_each(data::votes::claim_on_a_full_disk);
+    [2, 3, 5].into_iter().for_each(data::votes::claim_on_a_failing_disk);
+}
+
+#[test]
+fn owner_learns_of_votes_from_hosts_with_stalled_disks() {
+    [2, 3, 5].into_iter().for_each(data::votes::voters_with_stalled_disks);
+}
+
+#[test]
+fn row_24_owner_with_a_stalled_disk_stops_before_the_takeover() {
+    [2, 3, 5].into_iter().for_each(data::votes::owner_with_a_stalled_disk);
 }
 
 #[test]

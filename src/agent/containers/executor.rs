@@ -323,7 +323,7 @@ impl Executor {
         let _starting = self.mover.starts.begin(&Vec::from_iter(needs.keys().cloned())).await;
         // Report before checking, so that a concurrent `down` either cancels this start or waits for it.
         progress.report(Phase::Running).await;
-        check_assigned(&progress.core, &run.replica, run.generation).await?;
+        may_start(&progress.core, &run.replica, run.generation).await?;
         let started = match is_adopted {
             true => self.adoptions.replace(container, &own).await,
             false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),
@@ -375,21 +375,13 @@ pub(super) fn tail(output: &str) -> String {
     last.map(|line| format!(" ({line})")).unwrap_or_default()
 }
 
-/// Fails if this generation of the replica is no longer in the plan.
-async fn check_assigned(
+/// See [`Core::may_start`].
+async fn may_start(
     core: &CoreHandle,
     replica: &ReplicaId,
     generation: Generation,
 ) -> Result<(), Failure> {
     let replica = replica.clone();
-    let is_assigned = core.query(move |core| {
-        let plan = core.state().plan(&replica.app);
-        plan.is_some_and(|plan| {
-            plan.of_replica(&replica).iter().any(|one| one.generation == generation)
-        })
-    });
-    match is_assigned.await.map_err(|error| Failure::from(error.message))? {
-        true => Ok(()),
-        false => Err(Failure::waiting("it may not start on this host now".to_owned())),
-    }
+    let check = core.query(move |core| core.may_start(&replica, generation));
+    check.await.map_err(|error| Failure::from(error.message))?
 }

@@ -239,6 +239,11 @@ impl EffectHandlers {
             }
             Effect::Know(hosts) => self.transport.set_known(hosts),
             Effect::Provide(ask) => self.call_provider(*ask, core.clone()),
+            Effect::Barrier(number) => {
+                let core = core.clone();
+                let report = async move { core.event(Event::Persisted(number)).await };
+                self.supervisor.spawn_until_stop("barrier", report);
+            }
             Effect::Refuse(hosts) => {
                 if hosts.contains(&self.host) && !self.removed.send_replace(true) {
                     tracing::warn!(

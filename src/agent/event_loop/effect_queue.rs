@@ -1,18 +1,19 @@
 //! Stores the records that result from each event, then executes the event's effects, in order. While the disk is slow,
-//! the core continues, and pending records are written together. Probes do not wait, since they do not depend on
-//! writes.
+//! the core continues, and pending records are written together. [`Effect::wait`] says which effects may overtake a
+//! write.
 //!
 //! If writing fails, records are kept and written again every second. Effects that depend on them wait: other hosts do
 //! not learn about decisions of this host (see [`Unwritten`]), and no machines are ordered. Running containers
 //! continue, and their status is still sent to other hosts.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
 
-use muster_logic::core::Effect;
+use muster_logic::core::{Effect, SLOW_WRITE_THRESHOLD, Wait};
 use muster_logic::state::unwritten::Unwritten;
 use muster_model::{HostId, StoreWrite};
 use muster_runtime::supervisor::Supervisor;
@@ -22,6 +23,8 @@ use muster_swarm::Durability;
 const QUEUE_SIZE: usize = 256;
 /// Interval between writes to a disk that refused the last one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a disk that does not answer counts as failing. A busy disk can take many seconds for a sync.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Notifies the requester whether the results of an event were stored.
 pub(crate) type CommitAck = oneshot::Sender<Result<(), String>>;
@@ -33,6 +36,7 @@ struct Entry {
     durability: Durability,
     effects: Vec<Effect>,
     ack: Option<CommitAck>,
+    _slot: OwnedSemaphorePermit,
 }
 
 /// Storage for records.
@@ -57,8 +61,9 @@ pub(crate) trait EffectSink: Send + Sync + 'static {
 /// Stores and executes effects in order.
 pub(crate) struct EffectQueue {
     queue: mpsc::Sender<Entry>,
-    /// Number of entries whose effects are pending.
-    n_waiting: Arc<AtomicUsize>,
+    /// Limits the entries in the channel and in the writer together. So the core stops answering probes at the moment
+    /// at which its messages stop too.
+    slots: Arc<Semaphore>,
     gate: Arc<Gate>,
 }
 
@@ -72,50 +77,43 @@ impl EffectQueue {
         supervisor: &Supervisor,
     ) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_SIZE);
-        let n_waiting = Arc::new(AtomicUsize::new(0));
         let gate = Arc::new(Gate { host, sink, unwritten: Mutex::new(unwritten) });
         let writer = Writer {
             disk,
             gate: Arc::clone(&gate),
-            n_waiting: Arc::clone(&n_waiting),
+            inbox,
+            entries: Vec::new(),
             is_failing: false,
-            provider_requests: Vec::new(),
+            deferred: Vec::new(),
         };
-        supervisor.spawn_essential("ledger", writer.run(inbox));
-        Self { queue, n_waiting, gate }
+        supervisor.spawn_essential("ledger", writer.run());
+        Self { queue, slots: Arc::new(Semaphore::new(QUEUE_SIZE)), gate }
     }
 
     /// Adds the results of an event. `ack` is notified once they are stored.
-    pub(crate) async fn push(&self, effects: Vec<Effect>, ack: Option<CommitAck>) {
-        let mut entry =
-            Entry { writes: Vec::new(), durability: Durability::Lazy, effects: Vec::new(), ack };
-        for effect in effects {
+    pub(crate) async fn push(&self, all: Vec<Effect>, ack: Option<CommitAck>) {
+        let (mut writes, mut durability, mut effects) = (Vec::new(), Durability::Lazy, Vec::new());
+        for effect in all {
             match effect {
                 Effect::Persist { write, durable } => {
-                    entry.writes.push(write);
+                    writes.push(write);
                     if durable {
-                        entry.durability = Durability::Synced;
+                        durability = Durability::Synced;
                     }
                 }
-                Effect::Send { ref message, .. } if message.is_probe() => self.gate.pass(effect),
-                Effect::Knock { .. } | Effect::Probe(_) => self.gate.pass(effect),
-                Effect::Send { .. }
-                | Effect::Execute(..)
-                | Effect::Network(_)
-                | Effect::Names(_)
-                | Effect::Know(_)
-                | Effect::Provide(_)
-                | Effect::Refuse(_) => entry.effects.push(effect),
+                effect if effect.wait() == Wait::Never => self.gate.pass(effect),
+                effect => effects.push(effect),
             }
         }
-        let idle = self.n_waiting.load(Ordering::Acquire) == 0;
-        if entry.writes.is_empty() && entry.ack.is_none() && (idle || entry.effects.is_empty()) {
-            entry.effects.into_iter().for_each(|effect| self.gate.pass(effect));
+        let is_idle = self.slots.available_permits() == QUEUE_SIZE;
+        let may_pass = |effect: &Effect| is_idle && effect.wait() != Wait::UntilStored;
+        if writes.is_empty() && ack.is_none() && effects.iter().all(may_pass) {
+            effects.into_iter().for_each(|effect| self.gate.pass(effect));
             return;
         }
-        self.n_waiting.fetch_add(1, Ordering::AcqRel);
+        let slot = Arc::clone(&self.slots).acquire_owned().await.expect("it is never closed");
         // The writer only stops with the agent, when effects no longer matter.
-        let _ = self.queue.send(entry).await;
+        let _ = self.queue.send(Entry { writes, durability, effects, ack, _slot: slot }).await;
     }
 }
 
@@ -138,6 +136,29 @@ impl Gate {
         effect.into_iter().for_each(|effect| self.sink.carry_out(effect));
     }
 
+    /// Executes the effects of an entry that do not wait for a slow write. A message with a decision that is in
+    /// `unwritten` stays in the entry, to be sent again in full.
+    fn pass_early(&self, entry: &mut Entry, unwritten: &Unwritten) {
+        for effect in std::mem::take(&mut entry.effects) {
+            match &effect {
+                Effect::Send { to, address, message } => {
+                    let stripped = unwritten.strip(&self.host, message.clone());
+                    let is_complete = stripped.as_ref() == Some(message);
+                    if let Some(message) = stripped {
+                        self.sink.carry_out(Effect::Send {
+                            to: to.clone(),
+                            address: *address,
+                            message,
+                        });
+                    }
+                    entry.effects.extend((!is_complete).then_some(effect));
+                }
+                _ if effect.wait() == Wait::Briefly => self.sink.carry_out(effect),
+                _ => entry.effects.push(effect),
+            }
+        }
+    }
+
     fn with<T>(&self, change: impl FnOnce(&mut Unwritten) -> T) -> T {
         change(&mut self.unwritten.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -147,262 +168,109 @@ impl Gate {
 struct Writer<D> {
     disk: Arc<D>,
     gate: Arc<Gate>,
-    n_waiting: Arc<AtomicUsize>,
+    inbox: mpsc::Receiver<Entry>,
+    /// The entries that are being written, followed by those that have arrived during a slow write.
+    entries: Vec<Entry>,
     is_failing: bool,
-    /// Machines to order once the decision is on disk. The core decides on one at a time.
-    provider_requests: Vec<Effect>,
+    /// Effects that wait for the disk to work again. The core orders one machine at a time, and stops voting.
+    deferred: Vec<Effect>,
 }
 
 impl<D: Disk> Writer<D> {
-    async fn run(mut self, mut inbox: mpsc::Receiver<Entry>) {
-        let mut entries = Vec::with_capacity(QUEUE_SIZE);
+    async fn run(mut self) {
         loop {
-            // Cancel-safe: unreceived entries stay in the channel.
-            let received = inbox.recv_many(&mut entries, QUEUE_SIZE);
-            let received = match self.is_failing {
-                true => tokio::time::timeout(RETRY_INTERVAL, received).await.ok(),
-                false => Some(received.await),
-            };
-            if received == Some(0) {
-                return;
+            if self.entries.is_empty() {
+                // Cancel-safe: unreceived entries stay in the channel.
+                let received = self.inbox.recv_many(&mut self.entries, QUEUE_SIZE);
+                let received = match self.is_failing {
+                    true => timeout(RETRY_INTERVAL, received).await.ok(),
+                    false => Some(received.await),
+                };
+                if received == Some(0) {
+                    return;
+                }
             }
-            let writes: Vec<StoreWrite> =
-                entries.iter_mut().flat_map(|entry| entry.writes.drain(..)).collect();
-            let synced = entries.iter().any(|entry| entry.durability == Durability::Synced);
-            let result = self.write(writes, synced).await;
-            for Entry { effects, ack, .. } in entries.drain(..) {
-                effects.into_iter().for_each(|effect| self.execute(effect));
+            let n_entries = self.entries.len();
+            let result = self.write().await;
+            for Entry { effects, ack, _slot, .. } in self.entries.drain(..n_entries) {
+                for effect in effects {
+                    match self.is_failing && effect.wait() == Wait::UntilStored {
+                        true => self.deferred.push(effect),
+                        false => self.gate.pass(effect),
+                    }
+                }
                 if let Some(ack) = ack {
                     // The requester may be gone.
                     let _ = ack.send(result.clone());
                 }
-                self.n_waiting.fetch_sub(1, Ordering::AcqRel);
             }
         }
     }
 
-    fn execute(&mut self, effect: Effect) {
-        match effect {
-            Effect::Provide(_) if self.is_failing => self.provider_requests.push(effect),
-            effect => self.gate.pass(effect),
-        }
-    }
-
-    async fn write(&mut self, writes: Vec<StoreWrite>, synced: bool) -> Result<(), String> {
+    /// Writes the records of all entries.
+    async fn write(&mut self) -> Result<(), String> {
+        let writes: Arc<[StoreWrite]> =
+            self.entries.iter_mut().flat_map(|entry| entry.writes.drain(..)).collect();
         if writes.is_empty() && !self.is_failing {
             return Ok(());
         }
         // Records of failed writes are written with these, and some of them have to be synced.
-        let synced = synced || self.is_failing;
+        let is_synced = |entry: &Entry| entry.durability == Durability::Synced;
+        let synced = self.is_failing || self.entries.iter().any(is_synced);
         let durability = if synced { Durability::Synced } else { Durability::Lazy };
+        self.gate.with(|unwritten| unwritten.add(&self.gate.host, &writes));
         let disk = Arc::clone(&self.disk);
-        let write = tokio::task::spawn_blocking(move || {
-            let result = disk.write(&writes, durability);
-            (writes, result)
-        });
-        let (writes, result) = write.await.map_err(|error| error.to_string())?;
-        self.gate.with(|unwritten| {
-            unwritten.add(&self.gate.host, &writes);
-            if result.is_ok() {
-                unwritten.clear();
-            }
-        });
+        let mut write = tokio::task::spawn_blocking(move || disk.write(&writes, durability));
+        let result = match timeout(SLOW_WRITE_THRESHOLD, &mut write).await {
+            Ok(result) => result,
+            Err(_) => self.await_slow(write).await,
+        };
+        let result = result.unwrap_or_else(|panic| Err(panic.to_string()));
         match &result {
-            Ok(()) if self.is_failing => {
-                tracing::info!("the store is writable again");
-                self.is_failing = false;
-                self.gate.sink.set_writable(true);
-                self.provider_requests.drain(..).for_each(|order| self.gate.pass(order));
+            Ok(()) => {
+                self.gate.with(Unwritten::clear);
+                if std::mem::take(&mut self.is_failing) {
+                    tracing::info!("the store is writable again");
+                    self.gate.sink.set_writable(true);
+                    self.deferred.drain(..).for_each(|effect| self.gate.pass(effect));
+                }
             }
-            Err(error) if !self.is_failing => {
-                tracing::error!(error, "cannot write to the store; retrying every second");
-                self.is_failing = true;
-                self.gate.sink.set_writable(false);
-            }
-            Ok(()) | Err(_) => {}
+            Err(error) => self.fail(error),
         }
         result
+    }
+
+    /// Waits for a slow write, and meanwhile executes the effects that do not depend on it.
+    async fn await_slow<T>(&mut self, write: impl Future<Output = T>) -> T {
+        let mut unwritten = self.gate.with(|unwritten| unwritten.clone());
+        self.entries.iter_mut().for_each(|entry| self.gate.pass_early(entry, &unwritten));
+        let (mut write, mut stalled) = (pin!(write), pin!(sleep(STALL_TIMEOUT)));
+        loop {
+            // All branches are cancel-safe.
+            let arrived = tokio::select! {
+                result = &mut write => return result,
+                Some(entry) = self.inbox.recv() => Some(entry),
+                () = &mut stalled, if !self.is_failing => None,
+            };
+            let Some(mut entry) = arrived else {
+                self.fail("the disk does not answer");
+                continue;
+            };
+            unwritten.add(&self.gate.host, &entry.writes);
+            self.gate.pass_early(&mut entry, &unwritten);
+            if !entry.writes.is_empty() || !entry.effects.is_empty() || entry.ack.is_some() {
+                self.entries.push(entry);
+            }
+        }
+    }
+
+    fn fail(&mut self, error: &str) {
+        if !std::mem::replace(&mut self.is_failing, true) {
+            tracing::error!(error, "cannot write to the store; retrying every second");
+            self.gate.sink.set_writable(false);
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::net::SocketAddr;
-    use std::sync::Condvar;
-
-    use super::*;
-    use muster_logic::autoscale::hosts::{ProviderRequest, Verb};
-    use muster_logic::{Delta, Message, Probe, ProbeKind};
-    use muster_model::{Record, RecordBody, RecordKey, Version};
-
-    /// A disk whose writes only complete when the test allows it.
-    #[derive(Default)]
-    struct SlowDisk {
-        state: Mutex<(usize, Vec<usize>)>,
-        changed: Condvar,
-        begun: tokio::sync::Notify,
-    }
-
-    impl SlowDisk {
-        /// Completes one write.
-        fn allow(&self) {
-            self.state.lock().unwrap().0 += 1;
-            self.changed.notify_all();
-        }
-    }
-
-    impl Disk for SlowDisk {
-        fn write(&self, writes: &[StoreWrite], _: Durability) -> Result<(), String> {
-            self.begun.notify_one();
-            let mut state = self.state.lock().unwrap();
-            while state.0 == 0 {
-                state = self.changed.wait(state).unwrap();
-            }
-            state.0 -= 1;
-            state.1.push(writes.len());
-            Ok(())
-        }
-    }
-
-    /// A disk that is full until the test changes it.
-    #[derive(Default)]
-    struct FullDisk {
-        has_room: std::sync::atomic::AtomicBool,
-    }
-
-    impl Disk for FullDisk {
-        fn write(&self, _: &[StoreWrite], _: Durability) -> Result<(), String> {
-            match self.has_room.load(Ordering::Relaxed) {
-                true => Ok(()),
-                false => Err("no space left".to_owned()),
-            }
-        }
-    }
-
-    /// Records the names of executed effects.
-    struct RecordingSink(mpsc::UnboundedSender<String>);
-
-    impl EffectSink for RecordingSink {
-        fn carry_out(&self, effect: Effect) {
-            let name = match effect {
-                Effect::Send { message: Message::Probe(_), .. } => "probe".to_owned(),
-                Effect::Send { message: Message::Delta(delta), .. } => {
-                    let keys = delta.records.iter().map(|record| format!(" {:?}", record.key));
-                    format!("news{}", keys.collect::<String>())
-                }
-                Effect::Provide(_) => "order".to_owned(),
-                other => format!("{other:?}"),
-            };
-            self.0.send(name).unwrap();
-        }
-
-        fn set_writable(&self, writable: bool) {
-            self.0.send(format!("writable: {writable}")).unwrap();
-        }
-    }
-
-    fn start(disk: &Arc<impl Disk>) -> (EffectQueue, mpsc::UnboundedReceiver<String>, Supervisor) {
-        let supervisor = Supervisor::new();
-        let (done, seen) = mpsc::unbounded_channel();
-        let sink = Arc::new(RecordingSink(done));
-        let queue = EffectQueue::start(
-            "me".into(),
-            Unwritten::default(),
-            Arc::clone(disk),
-            sink,
-            &supervisor,
-        );
-        (queue, seen, supervisor)
-    }
-
-    fn persist() -> Effect {
-        Effect::Persist { write: StoreWrite::ForgetPeer { host: "a".into() }, durable: true }
-    }
-
-    fn send(message: Message) -> Effect {
-        let address = SocketAddr::from(([127, 0, 0, 1], 1));
-        Effect::Send { to: HostId::from("b"), address, message }
-    }
-
-    fn gossip() -> Effect {
-        // An empty message is not sent while records are withheld.
-        send_record(RecordKey::Host)
-    }
-
-    fn record(key: RecordKey) -> Record {
-        Record { owner: "me".into(), key, version: Version::default(), body: RecordBody::null() }
-    }
-
-    fn send_record(key: RecordKey) -> Effect {
-        send(Message::Delta(Delta { records: vec![record(key)], revisions: Vec::new() }))
-    }
-
-    fn probe() -> Effect {
-        send(Message::Probe(Probe { kind: ProbeKind::Ping, sequence: 1, news: Vec::new() }))
-    }
-
-    #[tokio::test]
-    async fn row_24_slow_disk_delays_durable_effects_but_not_probes() {
-        let disk = Arc::new(SlowDisk::default());
-        let (queue, mut seen, supervisor) = start(&disk);
-        let (ack, stored) = oneshot::channel();
-        queue.push(vec![persist(), gossip()], Some(ack)).await;
-        disk.begun.notified().await;
-        // Events continue while the disk has not responded.
-        for _ in 0..20 {
-            queue.push(vec![persist(), probe(), gossip()], None).await;
-            assert_eq!(seen.recv().await.unwrap(), "probe");
-        }
-        assert!(seen.try_recv().is_err(), "something was sent before it was stored");
-        disk.allow();
-        stored.await.unwrap().unwrap();
-        assert_eq!(seen.recv().await.unwrap(), "news Host");
-        disk.allow();
-        for _ in 0..20 {
-            assert_eq!(seen.recv().await.unwrap(), "news Host");
-        }
-        // Records that arrived while the disk was busy are written together.
-        let writes = disk.state.lock().unwrap().1.clone();
-        assert_eq!((writes.len(), writes.iter().sum::<usize>()), (2, 21), "{writes:?}");
-        // Without pending writes, effects that need no disk are executed immediately.
-        queue.push(vec![gossip()], None).await;
-        assert_eq!(seen.try_recv().unwrap(), "news Host");
-        supervisor.stop().await;
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn row_20_decisions_wait_while_the_disk_is_full() {
-        let disk = Arc::new(FullDisk::default());
-        let (queue, mut seen, supervisor) = start(&disk);
-        let plan = || RecordKey::Plan("shop".into());
-        let decided = Effect::Persist { write: StoreWrite::Record(record(plan())), durable: true };
-        let (ack, stored) = oneshot::channel();
-        let order = Effect::Provide(Box::new(ProviderRequest {
-            verb: Verb::List,
-            machine: None,
-            host: None,
-            need: None,
-            reason: String::new(),
-            command: String::new(),
-            limit: RETRY_INTERVAL,
-            join_within: RETRY_INTERVAL,
-        }));
-        let effects = vec![decided, probe(), send_record(plan()), order, gossip()];
-        queue.push(effects, Some(ack)).await;
-        assert_eq!(stored.await.unwrap(), Err("no space left".to_owned()));
-        // Later messages do not contain it either.
-        queue.push(vec![send_record(plan()), gossip()], None).await;
-        for expected in ["probe", "writable: false", "news Host", "news Host"] {
-            assert_eq!(seen.recv().await.unwrap(), expected);
-        }
-        assert!(seen.try_recv().is_err(), "a decision left before it was on disk");
-        // Without further events, the writer retries by itself.
-        disk.has_room.store(true, Ordering::Relaxed);
-        for expected in ["writable: true", "order"] {
-            assert_eq!(seen.recv().await.unwrap(), expected);
-        }
-        queue.push(vec![send_record(plan())], None).await;
-        assert_eq!(seen.recv().await.unwrap(), "news Plan(AppName(\"shop\"))");
-        supervisor.stop().await;
-    }
-}
+mod tests;

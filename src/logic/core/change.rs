@@ -57,6 +57,7 @@ impl Core {
             | Event::Ingress(_)
             | Event::Floating(_)
             | Event::Writable(_)
+            | Event::Persisted(_)
             | Event::Frozen(_)
             | Event::Paused(_)
             | Event::Standby(_)

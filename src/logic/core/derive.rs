@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::freeze::{Freeze, freeze};
-use super::handover::hold_outdated;
+use super::access::{Access, Locks};
+use super::freeze::Freeze;
 use super::prepare::{ReplicaBuilder, desired, known_apps};
-use super::shares::hold_writers;
-use super::snapshots::{hold_for_snapshots, reports};
-use super::votes::hold_contested;
+use super::shares::fenced_writers;
+use super::snapshots::reports;
 use super::{Core, Effect, Event, Now, StandbyEvent};
 use crate::host::KnownApp;
 use crate::view::ClusterView;
@@ -61,6 +60,7 @@ impl Core {
             | Event::Stored(_)
             | Event::BackedUp(_)
             | Event::Promoted(..)
+            | Event::Persisted(_)
             | Event::Provided(..) => true,
             Event::Standby(event) => !matches!(**event, StandbyEvent::Witnessed(..)),
             Event::Frozen(volumes) => *volumes != self.frozen,
@@ -130,19 +130,15 @@ impl Core {
         for volume in &self.paused {
             frozen.entry(volume.clone()).or_insert(Freeze::Starts);
         }
-        freeze(&mut desired, &view, machine.seen(), &frozen);
-        hold_outdated(&mut desired, &view);
-        self.moves.hold(&mut desired, &view, machine.seen());
-        let writers = hold_writers(&mut desired, &view, machine);
+        let writers = fenced_writers(&desired, &view, machine);
         let around = (&view, &self.membership, &self.watched.leases, settled);
         let witness = self.watched.leases.report(&self.state, &self.membership);
-        let (voters, fenced) = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
-        hold_contested(&mut desired, &view);
-        let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
-        self.fence.fenced = kept_out.map(|item| item.assignment.replica.clone()).collect();
-        // Comes after `fenced` is set, because these holds also apply to replicas that are not fenced.
-        let given_up = self.missing.apply(now.moment, &view, machine, &mut desired);
-        hold_for_snapshots(&mut desired, &view);
+        let fencing = self.fence.update(now.moment, around, machine.seen(), &desired);
+        let (leaving, given_up) = self.missing.update(now.moment, &view, machine, &desired);
+        let locks = Locks { frozen, moving: self.moves.locked(), leaving };
+        self.not_owned =
+            Access::new(&view, machine.seen(), locks).enforce(&mut desired, &fencing.verdicts);
+        let (voters, fenced) = (fencing.voters, fencing.volumes);
         let snapshots = reports(&view, machine);
         self.late_removals.update(&view, &machine.seen().volumes, settled);
         let mut spared = None;

@@ -65,6 +65,7 @@ impl Core {
             Event::Floating(statuses) => self.floating = statuses,
             Event::Ingress(problems) => self.ingress_problems = problems,
             Event::Writable(writable) => self.steps_aside = !writable,
+            Event::Persisted(number) => self.vote_writes.1 = self.vote_writes.1.max(number),
             Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),
             Event::Frozen(volumes) => self.frozen = volumes,
             Event::Paused(volumes) => self.paused = volumes,

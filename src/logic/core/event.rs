@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::freeze::Freeze;
 use super::standby::StandbyEvent;
@@ -15,6 +16,10 @@ use muster_model::{
     NetworkIntent, Operator, Phase, Provider, RunRequest, SealedRevision, StoreWrite, StoredChange,
     WallSeconds,
 };
+
+/// Duration after which a write only delays the effects that depend on it. Well below the time in which a returning
+/// owner has to learn of votes, and in which a fenced service has to stop.
+pub const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// An event.
 #[derive(Debug, Clone)]
@@ -75,6 +80,8 @@ pub enum Event {
     Ingress(Vec<String>),
     /// Whether the disk accepts the decisions of this host.
     Writable(bool),
+    /// Everything before the [`Effect::Barrier`] with this number is on disk.
+    Persisted(u64),
     /// A user changed the provider's settings.
     Provider(Provider),
     /// A user stored or removed a config or secret.
@@ -98,13 +105,15 @@ pub enum Event {
 /// An action to execute.
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// Write to disk before executing any later [`Effect::Send`].
+    /// Write to disk. [`Effect::wait`] says which later effects wait for that.
     Persist {
         /// The data.
         write: StoreWrite,
         /// Whether it must survive a power failure.
         durable: bool,
     },
+    /// Report with [`Event::Persisted`] once all earlier writes have succeeded.
+    Barrier(u64),
     /// Send a message.
     Send {
         /// The recipient.
@@ -135,6 +144,45 @@ pub enum Effect {
     Provide(Box<ProviderRequest>),
     /// Reject these hosts, and close their connections.
     Refuse(BTreeSet<HostId>),
+}
+
+/// How long an effect waits for the writes before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// Not at all, so that a slow disk does not look like a dead host.
+    Never,
+    /// At most for [`SLOW_WRITE_THRESHOLD`]. A host that answers probes counts toward majorities, so it has to share
+    /// what it has stored, and has to stop services that lose their lease.
+    Briefly,
+    /// Until the writes have succeeded or failed.
+    UntilAttempted,
+    /// Until the writes have succeeded.
+    UntilStored,
+}
+
+impl Effect {
+    /// Returns how long this effect waits for the writes before it.
+    pub fn wait(&self) -> Wait {
+        match self {
+            Self::Send { message, .. } if message.is_probe() => Wait::Never,
+            Self::Knock { .. } | Self::Probe(_) => Wait::Never,
+            Self::Persist { .. }
+            | Self::Execute(
+                _,
+                Operation::Run(_)
+                | Operation::Start { .. }
+                | Operation::RemoveVolume { .. }
+                | Operation::SetVolumeAside { .. },
+            ) => Wait::UntilAttempted,
+            Self::Send { .. }
+            | Self::Execute(..)
+            | Self::Network(_)
+            | Self::Names(_)
+            | Self::Know(_)
+            | Self::Refuse(_) => Wait::Briefly,
+            Self::Barrier(_) | Self::Provide(_) => Wait::UntilStored,
+        }
+    }
 }
 
 /// The current time on both clocks.

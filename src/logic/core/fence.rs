@@ -11,6 +11,7 @@ mod guard;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub(super) use self::guard::Fenced;
 use self::guard::{Guard, down_app_data, guard, mounts};
 use super::shares::terminating_writers;
 use crate::host::Desired;
@@ -22,7 +23,7 @@ use crate::volumes::standby::fallback::moving_groups;
 use crate::volumes::standby::votes::STABLE_CONTACT_PERIOD;
 use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups};
 use crate::volumes::witness::{Leases, peer_of};
-use muster_model::{ContainerState, Held, Hold, HostId, Liveness, Moment, ReplicaId};
+use muster_model::{ContainerState, HostId, Liveness, Moment, ReplicaId};
 
 /// When services stop without contact. Even with a restart of the agent in between, they are gone before a takeover.
 struct Timeouts {
@@ -85,10 +86,19 @@ pub(super) struct Fence {
     retiring: (BTreeSet<String>, Moment),
     /// Time of the next check.
     next_check: Option<Moment>,
-    /// Replicas that may not start, because another host may write to their data.
-    pub(super) fenced: BTreeSet<ReplicaId>,
     /// Replicas whose terminating containers must be killed before another host takes over.
     pub(super) overdue: BTreeSet<ReplicaId>,
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub(super) struct Fencing {
+    /// The verdict for each desired replica. Empty if none depends on contact.
+    pub(super) verdicts: Vec<Option<Fenced>>,
+    /// The members whose majority can decide on a takeover.
+    pub(super) voters: BTreeSet<HostId>,
+    /// The volumes that they may take over.
+    pub(super) volumes: Option<BTreeSet<String>>,
 }
 
 impl Fence {
@@ -107,15 +117,14 @@ impl Fence {
         self.next_check
     }
 
-    /// Stops replicas that may not write. Returns what to report: the members whose majority can decide on a takeover,
-    /// and the volumes that they may take over.
-    pub(super) fn apply(
+    /// Checks the contact to the other members, and finds the replicas that have no lease.
+    pub(super) fn update(
         &mut self,
         now: Moment,
         (view, membership, leases, settled): (&ClusterView<'_>, &Membership, &Leases, bool),
         seen: &Observation,
-        desired: &mut [Desired<'_>],
-    ) -> (BTreeSet<HostId>, Option<BTreeSet<String>>) {
+        desired: &[Desired<'_>],
+    ) -> Fencing {
         let peer = peer_of(view.state, view.me);
         (self.peer, self.renewed, self.next_check) = (peer.cloned(), leases.renewed, None);
 
@@ -132,7 +141,7 @@ impl Fence {
         let has_writers = guards.iter().any(Option::is_some) || !terminating.is_empty();
         self.overdue.clear();
         if !has_writers && volumes.is_empty() && peer.is_none() && !has_copies {
-            return (BTreeSet::new(), None);
+            return Fencing::default();
         }
         self.update_members(now, view, membership);
         let runs = |item: &Desired<'_>| {
@@ -148,40 +157,38 @@ impl Fence {
         let counts = |set: &BTreeSet<HostId>| (MEMBERS_MIN..=MEMBERS_MAX).contains(&set.len());
         let may_lose = self.member_sets().any(counts) || peer.is_some();
         let is_overdue = may_lose && self.is_overdue(now, membership, self.timeouts().kill);
-        for (item, guard) in desired.iter_mut().zip(&guards) {
-            let Some(guard) = guard else { continue };
+        let verdict = |(item, guard): (&Desired<'_>, &Option<Guard>)| {
+            let guard = guard.as_ref()?;
             let is_auto = guard.is_auto && may_lose;
             let may_go_on = runs(item) && !self.has_lost_quorum(now, membership);
             let reason = if guard.is_elsewhere {
-                // The next plan removes the replica from this host.
-                item.undecided = false;
                 "another host has taken over its volume"
             } else if !runs(item)
                 && unannounced.iter().any(|volume| mounts(view, item, |name| name == *volume))
             {
                 "waiting for the witness to record the failover"
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
-                continue;
+                return None;
             } else {
                 self.reason(now, membership, guard)
             };
-            item.keep_stopped(Some(self.timeouts().stop_secs));
-            item.kept_out = Some(reason);
-            if runs(item) {
-                // A running replica also has to stop if two plans disagree about it.
-                item.undecided = false;
-                if is_auto && is_overdue {
-                    item.hold = Some(Hold { state: Held::Killed, timeout: None });
-                    self.overdue.insert(item.assignment.replica.clone());
-                }
-            }
-        }
+            Some(Fenced {
+                reason,
+                stop_secs: self.timeouts().stop_secs,
+                overrides_plans: guard.is_elsewhere || runs(item),
+                is_overdue: runs(item) && is_auto && is_overdue,
+            })
+        };
+        let verdicts: Vec<_> = desired.iter().zip(&guards).map(verdict).collect();
+        let overdue =
+            desired.iter().zip(&verdicts).filter(|(_, it)| it.is_some_and(|it| it.is_overdue));
+        self.overdue.extend(overdue.map(|(item, _)| item.assignment.replica.clone()));
         let is_auto = guards.iter().flatten().any(|guard| guard.is_auto)
             || !terminating.is_empty()
             || !arriving(view).is_empty();
         self.overdue.extend(terminating.into_iter().filter(|_| is_overdue));
         let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
-        (voters.unwrap_or_default(), Some(volumes))
+        Fencing { verdicts, voters: voters.unwrap_or_default(), volumes: Some(volumes) }
     }
 
     /// Returns why a replica may not write without contact.

@@ -21,54 +21,45 @@ pub enum Freeze {
     Starts,
 }
 
-/// Stops the replicas that may not use a frozen volume.
-pub(super) fn freeze(
-    desired: &mut [Desired<'_>],
+/// Returns true if a replica has to stay away from frozen data. A program that runs to its end only does until it
+/// starts, because it would begin again.
+pub(super) fn is_frozen(
     view: &ClusterView<'_>,
     seen: &Observation,
+    item: &Desired<'_>,
     frozen: &BTreeMap<String, Freeze>,
-) {
-    affected(desired, view, seen, frozen).for_each(|item| item.keep_stopped(None));
-}
-
-/// Returns the replicas to freeze. Programs that run to their end are only included until they start, because they
-/// would begin again.
-pub(super) fn affected<'d, 'a>(
-    desired: &'d mut [Desired<'a>],
-    view: &ClusterView<'_>,
-    seen: &Observation,
-    frozen: &BTreeMap<String, Freeze>,
-) -> impl Iterator<Item = &'d mut Desired<'a>> {
-    desired.iter_mut().take_while(|_| !frozen.is_empty()).filter(move |item| {
-        let replica = &item.assignment.replica;
-        let revision = view.state.revision(&replica.app, &item.assignment.revision);
-        let Some(revision) = revision else { return false };
-        let runs = seen.containers.iter().any(|container| {
-            container.replica == *replica && container.state == ContainerState::Running
-        });
-        let applies = |freeze: &Freeze, writes: bool| match freeze {
-            Freeze::Writers => writes,
-            Freeze::Everyone => true,
-            Freeze::Starts => writes && !runs,
-        };
-        let mounted = mounts(view, item.assignment, (revision, &item.deployment)).into_iter();
-        let anonymous = seen
-            .own_volumes
-            .iter()
-            .filter(|(_, owner)| owner == replica)
-            .map(|(name, _)| (name.clone(), true));
-        let is_frozen = mounted.chain(anonymous).any(|(name, writes)| {
-            frozen.iter().any(|(data, freeze)| is_within(&name, data) && applies(freeze, writes))
-        });
-        let is_run = view.plans.get(&replica.app).is_some_and(|plan| plan.run(replica).is_some());
-        let exits = is_run || item.deployment.is_one_shot();
-        let has_begun = seen.containers.iter().any(|container| {
-            let is_retried =
-                matches!(container.state, ContainerState::Exited { code, .. } if code != 0);
-            container.replica == *replica && !is_retried
-        });
-        is_frozen && !(exits && has_begun)
-    })
+) -> bool {
+    if frozen.is_empty() {
+        return false;
+    }
+    let replica = &item.assignment.replica;
+    let revision = view.state.revision(&replica.app, &item.assignment.revision);
+    let Some(revision) = revision else { return false };
+    let runs = seen.containers.iter().any(|container| {
+        container.replica == *replica && container.state == ContainerState::Running
+    });
+    let applies = |freeze: &Freeze, writes: bool| match freeze {
+        Freeze::Writers => writes,
+        Freeze::Everyone => true,
+        Freeze::Starts => writes && !runs,
+    };
+    let mounted = mounts(view, item.assignment, (revision, &item.deployment)).into_iter();
+    let anonymous = seen
+        .own_volumes
+        .iter()
+        .filter(|(_, owner)| owner == replica)
+        .map(|(name, _)| (name.clone(), true));
+    let is_affected = mounted.chain(anonymous).any(|(name, writes)| {
+        frozen.iter().any(|(data, freeze)| is_within(&name, data) && applies(freeze, writes))
+    });
+    let is_run = view.plans.get(&replica.app).is_some_and(|plan| plan.run(replica).is_some());
+    let exits = is_run || item.deployment.is_one_shot();
+    let has_begun = seen.containers.iter().any(|container| {
+        let is_retried =
+            matches!(container.state, ContainerState::Exited { code, .. } if code != 0);
+        container.replica == *replica && !is_retried
+    });
+    is_affected && !(exits && has_begun)
 }
 
 #[cfg(test)]
@@ -94,9 +85,8 @@ mod tests {
         let mut seen = Observation::default();
         seen.set_containers(running.collect());
         cluster.look(|view| {
-            let mut all = desired(view);
-            freeze(&mut all, view, &seen, &frozen);
-            let held = all.iter().filter(|one| one.hold.is_some());
+            let all = desired(view);
+            let held = all.iter().filter(|one| is_frozen(view, &seen, one, &frozen));
             let replicas = held.map(|one| &one.assignment.replica);
             replicas.map(|id| format!("{}/{}", id.service, id.index)).collect()
         })

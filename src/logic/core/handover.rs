@@ -1,4 +1,4 @@
-//! Keeps containers away from volumes that this host has handed over to another host.
+//! Finds the replicas whose volumes this host has handed over or is still receiving, and forgets old handovers.
 
 use super::{Core, Effect};
 use crate::host::Desired;
@@ -12,43 +12,36 @@ use crate::volumes::uses::uses;
 use crate::volumes::{may_mount, planned_data, planned_revision};
 use muster_model::{Plan, SealedRevision};
 
-/// Stops replicas that would use a stale or incomplete copy of a volume.
-pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
+/// Returns false if [`stale_reason`] would find nothing for any replica. Much cheaper than asking for each one.
+pub(super) fn may_have_stale_data(view: &ClusterView<'_>) -> bool {
     // Only these apps share data, or get it by other means than the start of a container.
     let is_exposed = |plan: &&Plan| {
         planned_revision(view, &plan.app).is_some_and(SealedRevision::manages_data)
             || ordering_revision(view, plan).is_some()
     };
-    if !view.plans.values().any(is_exposed) && !may_be_outdated(view, view.me) {
-        return;
-    }
-    for item in desired {
-        let replica = &item.assignment.replica;
-        let revision = view.state.revision(&replica.app, &item.assignment.revision);
-        let Some(revision) = revision else { continue };
-        let own = revision.replica_data(&item.deployment, replica.index);
-        let mut data = planned_data(view, (revision, &item.deployment), &replica.service)
-            .into_iter()
-            .chain(own);
-        let reason = data.find_map(|data| {
-            if is_arriving(view, &data.name) {
-                return Some("waiting for its data to move");
-            }
-            if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
-                return Some("waiting for another app to switch to the standby copy of its volume");
-            }
-            handover(view, &data.name, view.me).map(|found| match found {
-                Handover::Done(_) => "its volume has moved to another host",
-                Handover::Pending(_) => {
-                    "its volume may have moved; waiting for the host that was receiving it"
-                }
-            })
-        });
-        if reason.is_some() {
-            item.keep_stopped(None);
-            item.kept_out = reason;
+    view.plans.values().any(is_exposed) || may_be_outdated(view, view.me)
+}
+
+/// Returns why a replica would use a stale or incomplete copy of a volume.
+pub(super) fn stale_reason(view: &ClusterView<'_>, item: &Desired<'_>) -> Option<&'static str> {
+    let replica = &item.assignment.replica;
+    let revision = view.state.revision(&replica.app, &item.assignment.revision)?;
+    let own = revision.replica_data(&item.deployment, replica.index);
+    let planned = planned_data(view, (revision, &item.deployment), &replica.service);
+    planned.into_iter().chain(own).find_map(|data| {
+        if is_arriving(view, &data.name) {
+            return Some("waiting for its data to move");
         }
-    }
+        if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
+            return Some("waiting for another app to switch to the standby copy of its volume");
+        }
+        handover(view, &data.name, view.me).map(|found| match found {
+            Handover::Done(_) => "its volume has moved to another host",
+            Handover::Pending(_) => {
+                "its volume may have moved; waiting for the host that was receiving it"
+            }
+        })
+    })
 }
 
 impl Core {

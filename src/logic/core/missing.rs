@@ -1,4 +1,4 @@
-//! Keeps services away from data that this host cannot find, and lets a standby copy take over if it stays missing.
+//! Lets a standby copy take over data that stays missing on this host.
 //!
 //! The host is alive, so no timeout on other hosts can tell that it has stopped writing. So the host stops all services
 //! of the group at once, since the copy would lack their writes, and reports the volumes as given up after a grace period.
@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::host::{Desired, HostMachine};
 use crate::view::ClusterView;
-use crate::volumes::missing::{blocker, lacks, local_needs, needs};
+use crate::volumes::missing::{lacks, local_needs, uses};
 use crate::volumes::standby::{Group, automatic_successor, local_groups, votes};
 use crate::volumes::witness::FAST_TAKEOVER_DELAY;
-use muster_model::{ContainerState, Moment, ReplicaId, is_within};
+use muster_model::{ContainerState, Moment, ReplicaId};
 
 /// Timers for missing data.
 #[derive(Debug, Clone, Default)]
@@ -21,14 +21,14 @@ pub(super) struct MissingData {
 }
 
 impl MissingData {
-    /// Stops the replicas that have to wait. Returns the volumes to report as given up.
-    pub(super) fn apply(
+    /// Returns the groups whose services have to stop, and the volumes to report as given up.
+    pub(super) fn update(
         &mut self,
         now: Moment,
         view: &ClusterView<'_>,
         machine: &HostMachine,
-        desired: &mut [Desired<'_>],
-    ) -> BTreeSet<String> {
+        desired: &[Desired<'_>],
+    ) -> (Vec<Group>, BTreeSet<String>) {
         let leaving = self.leaving_groups(now, view);
         let active = || {
             let seen = machine.seen();
@@ -38,12 +38,9 @@ impl MissingData {
             let starting = machine.all_starting().map(|(replica, _)| replica);
             running.map(|container| &container.replica).chain(starting)
         };
-        let uses = |item: &Desired<'_>, volume: &String| {
-            needs(view, item.assignment).keys().any(|name| is_within(name, volume))
-        };
         let may_write = |replica: &ReplicaId, volume: &String| {
             match desired.iter().find(|item| item.assignment.replica == *replica) {
-                Some(item) => uses(item, volume),
+                Some(item) => uses(view, item.assignment, volume),
                 // The replica is being removed.
                 None => view.plans.get(&replica.app).is_none_or(|it| it.pins.contains_key(volume)),
             }
@@ -54,20 +51,8 @@ impl MissingData {
         let is_due = |group: &&Group| now.since(self.since[group.name()]) >= FAST_TAKEOVER_DELAY;
         let given_up =
             leaving.iter().filter(is_due).filter(is_idle).flat_map(|group| group.volumes.keys());
-        let given_up: BTreeSet<String> = given_up.cloned().collect();
-        for item in desired {
-            let mut volumes = leaving.iter().flat_map(|group| group.volumes.keys());
-            let reason = if blocker(view, item.assignment).is_some() {
-                "its data is missing"
-            } else if volumes.any(|volume| uses(item, volume)) {
-                "data that is copied with its own is missing; both fail over unless it is back soon"
-            } else {
-                continue;
-            };
-            item.keep_stopped(None);
-            item.kept_out = item.kept_out.or(Some(reason));
-        }
-        given_up
+        let given_up = given_up.cloned().collect();
+        (leaving, given_up)
     }
 
     /// Returns when a timer expires.

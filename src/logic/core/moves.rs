@@ -1,11 +1,9 @@
-//! Advances this host's part in moves, and keeps containers away from data that is changing hosts.
+//! Advances this host's part in moves.
 
 use std::collections::BTreeMap;
 
-use super::freeze::{Freeze, affected};
+use super::freeze::Freeze;
 use super::{Core, Effect};
-use crate::host::Desired;
-use crate::host::operation::Observation;
 use crate::view::ClusterView;
 use crate::volumes::moves::protocol::{Draft, Work};
 use crate::volumes::moves::{RequestId, Step, Task};
@@ -20,19 +18,9 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    /// Stops the replicas that mount data of a move.
-    pub(super) fn hold(
-        &self,
-        desired: &mut [Desired<'_>],
-        view: &ClusterView<'_>,
-        seen: &Observation,
-    ) {
-        let blocked = self.work.blocked.iter().map(|name| (name.clone(), Freeze::Everyone));
-        let blocked: BTreeMap<String, Freeze> = blocked.collect();
-        for item in affected(desired, view, seen, &blocked) {
-            item.keep_stopped(None);
-            item.kept_out = Some("its data is moving to another host");
-        }
+    /// Returns the data that no container may mount.
+    pub(super) fn locked(&self) -> BTreeMap<String, Freeze> {
+        self.work.blocked.iter().map(|name| (name.clone(), Freeze::Everyone)).collect()
     }
 }
 
@@ -44,7 +32,7 @@ impl Core {
 
     /// Returns true if a container start, a backup or a restore may be about to access a volume.
     pub fn is_busy_on(&self, volume: &str) -> bool {
-        self.is_starting_on(volume) || is_frozen(&self.frozen, volume)
+        self.is_starting_on(volume) || overlaps(&self.frozen, volume)
     }
 
     /// Advances moves, with the result of a task if there is one. New moves only begin once the state is `settled`.
@@ -72,7 +60,7 @@ impl Core {
             draft.update_outgoing();
         }
         if settled && !self.steps_aside {
-            draft.accept_orders(&mut self.rng, |name| is_frozen(&self.frozen, name));
+            draft.accept_orders(&mut self.rng, |name| overlaps(&self.frozen, name));
         }
         let report;
         (report, self.moves.work) = draft.finish();
@@ -82,6 +70,6 @@ impl Core {
     }
 }
 
-fn is_frozen(frozen: &BTreeMap<String, Freeze>, volume: &str) -> bool {
+fn overlaps(frozen: &BTreeMap<String, Freeze>, volume: &str) -> bool {
     frozen.keys().any(|name| is_within(name, volume) || is_within(volume, name))
 }

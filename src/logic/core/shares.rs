@@ -1,4 +1,4 @@
-//! What this host does for data on file servers: keeps single writers from starting while another host runs them,
+//! What this host does for data on file servers: finds single writers that another host still runs,
 //! reports its own writers, and notes when the writers of silent hosts have stopped. See [`crate::volumes::shares`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,7 @@ use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::shares::{SingleWriter, host_path, other_writer, time_until_fenced, writer_of};
 use crate::volumes::standby::written_groups;
-use muster_model::{
-    AppName, ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy,
-};
+use muster_model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
 
 /// Returns what only this replica may write to, unless it has ended for good.
 pub(super) fn writer(
@@ -55,47 +53,49 @@ pub(super) fn terminating_writers(
         .collect()
 }
 
-/// Keeps single writers from starting while another host may run them. Returns the writers that this host fences.
-pub(super) fn hold_writers(
-    desired: &mut [Desired<'_>],
+/// Returns true for a single writer that has not started here, and that another host may still run.
+pub(super) fn awaits_other_writer(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    item: &Desired<'_>,
+) -> bool {
+    let runs = |state| matches!(state, &ContainerState::Running | &ContainerState::Paused);
+    writer(view, seen, item).is_some()
+        && !states(seen, item).any(runs)
+        && other_writer(view, &item.assignment.replica, view.me).is_some()
+}
+
+/// Returns the single writers that this host fences.
+pub(super) fn fenced_writers(
+    desired: &[Desired<'_>],
     view: &ClusterView<'_>,
     machine: &HostMachine,
 ) -> BTreeSet<ReplicaId> {
     // A start can outlast its assignment, and has no status then.
     let before = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.writers);
-    let mut fenced: BTreeSet<ReplicaId> =
-        before.filter(|replica| machine.starting(replica).next().is_some()).cloned().collect();
-    fenced.extend(terminating_writers(view, machine.seen(), desired));
-    for item in desired {
-        let Some(writer) = writer(view, machine.seen(), item) else { continue };
-        let replica = &item.assignment.replica;
-        fenced.extend(writer.is_movable.then(|| replica.clone()));
-        let runs = states(machine.seen(), item)
-            .any(|state| matches!(state, ContainerState::Running | ContainerState::Paused));
-        if !runs && other_writer(view, replica, view.me).is_some() {
-            item.keep_stopped(None);
-            item.kept_out = Some("waiting for its container on another host to stop");
-        }
-    }
-    fenced
+    let starting = before.filter(|replica| machine.starting(replica).next().is_some());
+    let is_movable =
+        |item: &&Desired<'_>| writer(view, machine.seen(), item).is_some_and(|it| it.is_movable);
+    let movable = desired.iter().filter(is_movable).map(|item| &item.assignment.replica);
+    starting
+        .chain(movable)
+        .cloned()
+        .chain(terminating_writers(view, machine.seen(), desired))
+        .collect()
 }
 
 impl Core {
-    /// Returns true if replicas of an app may not start here, because another host may be writing to their data.
-    pub fn is_fenced(&self, app: &AppName) -> bool {
-        self.fence.fenced.iter().any(|replica| replica.app == *app)
-    }
-
     /// Returns the paths that have to be on a file server before a container of a replica starts.
     ///
     /// # Errors
     ///
-    /// If the replica uses a file server or is fenced, and may no longer start, for example after a slow pull.
+    /// Those of [`Self::may_start`].
     pub fn shares_of(
         &self,
         replica: &ReplicaId,
         generation: Generation,
     ) -> Result<BTreeSet<String>, Failure> {
+        self.may_start(replica, generation)?;
         let (state, app) = (&self.state, &replica.app);
         let assigned = state.plan(app).and_then(|plan| {
             let mut all = plan.of_replica(replica).iter();
@@ -109,16 +109,8 @@ impl Core {
         let deployments = revisions.flat_map(|revision| revision.all_deployments());
         let known: BTreeSet<&String> =
             deployments.flat_map(|(_, one)| one.placement.shared.keys()).collect();
-        let is_writer = state.standbys_of(&self.me).is_some_and(|r| r.writers.contains(replica));
-        let has_copies = state.standbys_of(&self.me).is_some_and(|own| own.fenced.is_some());
-        let is_fenced = has_copies && self.fence.fenced.contains(replica);
-        if known.is_empty() && !is_writer && !is_fenced {
+        let Some((revision, deployment)) = assigned.filter(|_| !known.is_empty()) else {
             return Ok(BTreeSet::new());
-        }
-        let Some((revision, deployment)) =
-            assigned.filter(|_| !self.fence.fenced.contains(replica))
-        else {
-            return Err(Failure::waiting("it may not start on this host now".to_owned()));
         };
         let values = deployment.template_values(app, replica.index, Some((&self.me, &self.facts)));
         let mounts = deployment.mounts();

@@ -1,36 +1,28 @@
-//! Keeps the containers of an app stopped while its snapshot is taken or restored, and reports when they have stopped.
+//! Says which containers have to stop while a snapshot is taken or restored, and reports when they have stopped.
 
 use std::collections::BTreeMap;
 
-use crate::host::{Desired, HostMachine};
+use crate::host::HostMachine;
 use crate::view::ClusterView;
 use crate::volumes::handover::is_in_transit;
 use crate::volumes::moves::incoming;
 use crate::volumes::snapshots::result_of;
-use muster_model::{AppName, ContainerState, SnapshotReport, SnapshotStage};
+use muster_model::{AppName, ContainerState, ReplicaId, SnapshotReport, SnapshotStage};
 
-/// Stops replicas and runs, and gives the reason.
-pub(super) fn hold_for_snapshots(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
-    for item in desired {
-        let plan = view.plans.get(&item.assignment.replica.app);
-        let reason = match plan.and_then(|plan| plan.snapshot.as_ref()).map(|one| one.stage) {
-            Some(SnapshotStage::Stopping | SnapshotStage::Copying) => "stopped for a local copy",
-            Some(SnapshotStage::Failing) => "the update has failed; waiting for the rollback",
-            Some(SnapshotStage::StoppingToRestore | SnapshotStage::Restoring) => {
-                "stopped while its local copy is restored"
-            }
-            // A restore would undo what a job writes.
-            Some(SnapshotStage::Trial)
-                if plan.is_some_and(|plan| {
-                    plan.blocks_traffic() && plan.run(&item.assignment.replica).is_some()
-                }) =>
-            {
-                "waiting until the new version is ready"
-            }
-            Some(SnapshotStage::Trial | SnapshotStage::Done) | None => continue,
-        };
-        item.keep_stopped(None);
-        item.kept_out = item.kept_out.or(Some(reason));
+/// Returns why the snapshot of its app keeps a replica or a run stopped.
+pub(super) fn stop_reason(view: &ClusterView<'_>, replica: &ReplicaId) -> Option<&'static str> {
+    let plan = view.plans.get(&replica.app)?;
+    match plan.snapshot.as_ref()?.stage {
+        SnapshotStage::Stopping | SnapshotStage::Copying => Some("stopped for a local copy"),
+        SnapshotStage::Failing => Some("the update has failed; waiting for the rollback"),
+        SnapshotStage::StoppingToRestore | SnapshotStage::Restoring => {
+            Some("stopped while its local copy is restored")
+        }
+        // A restore would undo what a job writes.
+        SnapshotStage::Trial if plan.blocks_traffic() && plan.run(replica).is_some() => {
+            Some("waiting until the new version is ready")
+        }
+        SnapshotStage::Trial | SnapshotStage::Done => None,
     }
 }
 

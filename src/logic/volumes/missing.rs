@@ -57,6 +57,11 @@ pub fn needs(view: &ClusterView<'_>, assignment: &Assignment) -> BTreeMap<String
     all
 }
 
+/// Returns true if a replica needs a volume or folder, or a path in it.
+pub(crate) fn uses(view: &ClusterView<'_>, assignment: &Assignment, volume: &str) -> bool {
+    needs(view, assignment).keys().any(|name| is_within(name, volume))
+}
+
 /// Returns the data that the replicas of this host need.
 pub fn local_needs(view: &ClusterView<'_>) -> BTreeMap<String, Need> {
     let mut all = BTreeMap::new();

@@ -4,6 +4,7 @@
 mod damage;
 mod layouts;
 mod sets;
+mod state;
 
 use std::path::Path;
 

@@ -107,7 +107,8 @@ impl World {
     /// Sends an event to a host's core. Fails if the result cannot be persisted.
     pub(super) fn commit(&mut self, host: usize, event: Event) -> Result<(), Failure> {
         self.event(host, event);
-        match self.hosts[host].writes.is_refused() {
+        let writes = &self.hosts[host].writes;
+        match writes.is_refused() || writes.stall.is_some() {
             true => Err("cannot write to the store".to_owned().into()),
             false => Ok(()),
         }

@@ -75,19 +75,45 @@ pub(crate) fn cut_off_at(stage: Stage, n_hosts: usize) {
     }
 }
 
-/// Fills the disk of the standby host, which only notices when it tries to store its claim. That claim must not take
-/// effect once the disk has room again.
-pub(crate) fn claim_on_a_full_disk(n_hosts: usize) {
+/// Fills or stalls the disk of the standby host, which only notices when it tries to store its claim. That claim must
+/// not take effect once the disk works again.
+pub(crate) fn claim_on_a_failing_disk(n_hosts: usize) {
     let (mut rehearsal, ..) = fail_owner(n_hosts, Action::PowerOffOwner);
     run_until(&mut rehearsal, Stage::Claimed);
+    for fault in [Action::FillDisk, Action::StallDisk] {
+        let (mut model, owner, standby) = fail_owner(n_hosts, Action::PowerOffOwner);
+        model.world.run_until(Moment(rehearsal.world.now.0 - 1), |_| false);
+        let fault = fault(standby);
+        model.take((0, fault, 0));
+        assert_eq!(run_until(&mut model, Stage::Claimed), standby);
+        model.advance(Duration::from_millis(RECOVERY_MILLIS));
+        assert!(resumes(&mut model, owner), "{fault:?} on {n_hosts} hosts");
+        model.take((0, Action::Heal, RECOVERY_MILLIS));
+        assert!(model.world.is_mounted(owner, FOLDER), "{fault:?} on {n_hosts} hosts");
+    }
+}
+
+/// Stalls the disks of all voters once a claim has won. They still have to tell the returning owner of their votes.
+pub(crate) fn voters_with_stalled_disks(n_hosts: usize) {
     let (mut model, owner, standby) = fail_owner(n_hosts, Action::PowerOffOwner);
-    model.world.run_until(Moment(rehearsal.world.now.0 - 1), |_| false);
-    model.take((0, Action::FillDisk(standby), 0));
-    assert_eq!(run_until(&mut model, Stage::Claimed), standby);
-    model.advance(Duration::from_millis(RECOVERY_MILLIS));
-    assert!(resumes(&mut model, owner), "{n_hosts} hosts");
+    // With two hosts, the winner is the coordinator, and plans the takeover at once.
+    run_until(&mut model, if n_hosts == 2 { Stage::Planned } else { Stage::Won });
+    model.world.drop_messages_from(standby);
+    model.world.others(owner).into_iter().for_each(|host| model.world.stall_disk(host));
+    assert!(!resumes(&mut model, owner), "{n_hosts} hosts");
     model.take((0, Action::Heal, RECOVERY_MILLIS));
-    assert!(model.world.is_mounted(owner, FOLDER), "{n_hosts} hosts");
+    assert!(model.world.is_mounted(standby, FOLDER), "{n_hosts} hosts");
+    model.recover();
+}
+
+/// Cuts off an owner whose disk has stalled. It has to stop its services before they start elsewhere.
+pub(crate) fn owner_with_a_stalled_disk(n_hosts: usize) {
+    let (mut model, owner, standby) = fail_owner(n_hosts, Action::Heal);
+    model.take((0, Action::StallDisk(owner), 10_000));
+    model.take((0, Action::Unplug(owner), RECOVERY_MILLIS));
+    assert!(!model.world.is_mounted(owner, FOLDER), "{n_hosts} hosts");
+    assert!(model.world.is_mounted(standby, FOLDER), "{n_hosts} hosts");
+    model.recover();
 }
 
 /// Loses the winner of a vote for good. Removing it frees its voters, and the owner with them.
@@ -129,6 +155,7 @@ pub(crate) fn random_faults(seed: u64) {
             Action::KillAgent(host),
             Action::HangAgent(host),
             Action::FillDisk(host),
+            Action::StallDisk(host),
             Action::LoseDiskOf(host),
         ];
         if model.take((0, faults[below(faults.len())], 0)).is_some() {

@@ -13,6 +13,7 @@ use crate::simulator::apps::{shop, shop_name};
 use crate::simulator::faults::kill_all;
 use crate::simulator::invariants::settled;
 use crate::simulator::run::{Run, SETTLE_TIMEOUT};
+use crate::simulator::stall::Stall;
 use crate::simulator::world::World;
 
 /// Tracks which of an agent's decisions are withheld and which are on disk.
@@ -26,6 +27,10 @@ pub(crate) struct WriteTracker {
     pending: BTreeMap<RecordKey, Version>,
     /// Decisions on disk.
     written: BTreeMap<RecordKey, Version>,
+    /// The last barrier that waits for a write to succeed.
+    barrier: Option<u64>,
+    /// Set while the disk does not answer.
+    pub(crate) stall: Option<Stall>,
 }
 
 /// Returns true for a host's decisions, which it does not republish after a restart.
@@ -85,11 +90,23 @@ impl World {
             held.is_refused = !taken;
             self.event_after(index, Duration::ZERO, Event::Writable(taken));
         }
+        if let Some(number) = self.hosts[index].writes.barrier.take() {
+            self.pass_barrier(index, number);
+        }
+    }
+
+    /// Tells the core that its earlier writes are on disk, as soon as they are.
+    pub(crate) fn pass_barrier(&mut self, index: usize, number: u64) {
+        match self.hosts[index].writes.is_refused {
+            true => self.hosts[index].writes.barrier = Some(number),
+            false => self.event_after(index, Duration::ZERO, Event::Persisted(number)),
+        }
     }
 
     /// Retries a host's failed writes, if any.
     pub(crate) fn retry_writes(&mut self, index: usize) {
-        if self.hosts[index].writes.is_refused && self.hosts[index].disk.retry_writes() {
+        let host = &mut self.hosts[index];
+        if host.writes.is_refused && host.writes.stall.is_none() && host.disk.retry_writes() {
             self.track_write(index, None, true);
         }
     }

@@ -249,6 +249,7 @@ impl World {
     }
 
     fn check_start(&mut self, index: usize, run: &RunReplica) -> Result<(), Failure> {
+        self.hosts[index].core().may_start(&run.replica, run.generation)?;
         if run.volumes.values().any(|spec| spec.external && !self.has_volume(index, &spec.name)) {
             return Err("an external volume does not exist".to_owned().into());
         }

@@ -9,5 +9,6 @@ pub(crate) mod invariants;
 pub(crate) mod network;
 pub(crate) mod run;
 pub(crate) mod scenario;
+pub(crate) mod stall;
 pub(crate) mod witness;
 pub(crate) mod world;

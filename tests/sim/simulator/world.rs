@@ -120,6 +120,8 @@ pub(crate) enum AgentEvent {
     Continue(OperationId, Continuation),
     NetworkApplied(Box<NetworkIntent>),
     Witness(Box<RoundStep>),
+    /// A write has been stalled for [`muster_logic::core::SLOW_WRITE_THRESHOLD`].
+    SlowWrite,
     /// The step with this key makes its next call.
     Resume(String),
     /// Passed to the core unchanged.
@@ -416,6 +418,7 @@ impl World {
                 self.event(host, Event::InPlace(intent));
             }
             AgentEvent::Witness(step) => self.step_round(host, *step),
+            AgentEvent::SlowWrite => self.overtake_write(host),
             AgentEvent::Resume(key) => self.resume(host, key),
             AgentEvent::Core(event) => self.event(host, *event),
         }
@@ -480,8 +483,15 @@ impl World {
         self.spawn_move_steps(index);
     }
 
-    fn apply_effect(&mut self, index: usize, effect: Effect) {
+    pub(crate) fn apply_effect(&mut self, index: usize, effect: Effect) {
+        if let Some(effect) = self.wait_for_disk(index, effect) {
+            self.execute_effect(index, effect);
+        }
+    }
+
+    pub(crate) fn execute_effect(&mut self, index: usize, effect: Effect) {
         match effect {
+            Effect::Barrier(number) => self.pass_barrier(index, number),
             Effect::Persist { write, durable } => {
                 self.count_plan(index, &write);
                 let is_large = self.hosts.len() >= LARGE_CLUSTER_HOSTS;
@@ -857,7 +867,7 @@ fn kind(event: &Event) -> &'static str {
         Event::Measured(_) => "measured",
         Event::InPlace(_) | Event::OwnAddresses(_) | Event::Ingress(_) => "in place",
         Event::Floating(_) => "floating",
-        Event::Writable(_) => "writable",
+        Event::Writable(_) | Event::Persisted(_) => "writable",
         Event::Provider(_) | Event::Provides(_) | Event::Provided(..) => "provider",
         Event::Stored(_) => "stored",
         Event::Frozen(_) | Event::BackedUp(_) => "backup",

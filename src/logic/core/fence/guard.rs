@@ -21,6 +21,19 @@ pub(super) struct Guard {
     pub(super) is_shared: bool,
 }
 
+/// The verdict for a replica without a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::core) struct Fenced {
+    /// What the replica waits for.
+    pub(in crate::core) reason: &'static str,
+    /// Seconds for its container to stop.
+    pub(in crate::core) stop_secs: u32,
+    /// Whether the replica has to stop even while two plans disagree about it.
+    pub(in crate::core) overrides_plans: bool,
+    /// Whether its container has to be killed, because a takeover is near.
+    pub(in crate::core) is_overdue: bool,
+}
+
 /// Returns the data on this host for which apps that are down have standby rules.
 pub(super) fn down_app_data(view: &ClusterView<'_>) -> BTreeSet<String> {
     let down = view.plans.values().filter(|plan| {

@@ -5,7 +5,7 @@ use crate::core::prepare::desired;
 use crate::membership::Timing;
 use crate::testing::{Cluster, deployment, facts, host, revision, running, volume};
 use crate::{Probe, ProbeKind, Rng};
-use muster_model::StandbyRules;
+use muster_model::{Held, StandbyRules};
 
 struct Harness {
     cluster: Cluster,
@@ -60,14 +60,11 @@ impl Harness {
             seen.set_containers(plan.assignments.iter().map(running).collect());
         }
         let (held, voters) = cluster.look(|view| {
-            let mut all = desired(view);
-            let (voters, _) = fence.apply(
-                Moment(at),
-                (view, membership, &Leases::default(), true),
-                &seen,
-                &mut all,
-            );
-            (all[0].hold.map(|hold| hold.state), voters)
+            let around = (view, &*membership, &Leases::default(), true);
+            let Fencing { verdicts, voters, .. } =
+                fence.update(Moment(at), around, &seen, &desired(view));
+            let fenced = verdicts.into_iter().flatten().next();
+            (fenced.map(|it| if it.is_overdue { Held::Killed } else { Held::Stopped }), voters)
         });
         assert!(voters.is_empty() || voters.len() == *n_voters);
         *is_running = held.is_none();

@@ -1,0 +1,56 @@
+//! Faults of the disk with the agent's state, while the data is on a healthy one.
+
+use super::*;
+
+const STATE: &str = "/var/lib/muster";
+
+/// Returns a cluster in which the state of h1 has a disk of its own.
+fn with_state_disk(n_hosts: usize) -> Cluster {
+    let cluster = Cluster::bare(n_hosts);
+    state_disk(&cluster, "add");
+    for host in cluster.hosts() {
+        disk(&cluster, &host, "add");
+        cluster.start_agent(&host);
+    }
+    cluster.init_and_join(&[]);
+    cluster.load_everywhere(&["busybox:1"]);
+    cluster
+}
+
+fn state_disk(cluster: &Cluster, action: &str) {
+    cluster.control(&["disk", "h1", STATE, action]);
+}
+
+#[test]
+fn copies_are_updated_while_the_state_disk_of_the_owner_is_full() {
+    let cluster = &with_state_disk(2);
+    let app = App::with_folder(cluster, "photos", EVERY, "");
+    app.await_copy("h2", "one");
+    state_disk(cluster, "fill");
+    app.write("h1", "two");
+    app.await_copy("h2", "two");
+}
+
+#[test]
+fn row_24_isolated_owner_stops_its_services_although_its_state_disk_has_stalled() {
+    let cluster = &with_state_disk(3);
+    sh(cluster, "h1", "MUSTER host drain --detach h3").success();
+    let app = App::with_folder(cluster, "photos", AUTO, "");
+    app.await_copy("h2", "one");
+    await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
+
+    state_disk(cluster, "stall");
+    for other in ["h2", "h3"] {
+        cluster.control(&["partition", "h1", other]);
+    }
+    app.assert_runs("h2", "one");
+    assert!(cluster.containers("h1", "photos").is_empty(), "there are two writers");
+
+    app.write("h2", "two");
+    state_disk(cluster, "resume");
+    for other in ["h2", "h3"] {
+        cluster.control(&["rejoin", "h1", other]);
+    }
+    app.await_copy("h1", "two");
+    assert!(cluster.containers("h1", "photos").is_empty());
+}
