@@ -9,6 +9,7 @@ pub(crate) mod failback;
 mod fetch;
 pub(crate) mod files;
 pub(crate) mod folders;
+mod lease;
 mod legacy;
 pub(crate) mod local_host;
 pub(crate) mod locate;

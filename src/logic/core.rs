@@ -284,7 +284,7 @@ impl Core {
             frozen: BTreeMap::new(),
             paused: BTreeSet::new(),
             fence: Fence::new(now.moment),
-            not_owned: NotOwned::new(),
+            not_owned: NotOwned::default(),
             follows_older_version,
             promoted: BTreeMap::new(),
             vote_writes: (0, 0),

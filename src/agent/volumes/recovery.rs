@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use muster_sync::Pass;
 
-use super::COPY_TIMEOUT;
 use super::missing::check_disk;
+use super::{COPY_TIMEOUT, lease};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -195,7 +195,10 @@ impl Cluster {
                     |staged| async move { recovery::complete(&self.local_host(), &staged).await };
                 self.with_staged(&set.originals, old_host, complete).await
             }
-            (None, remote) => self.put_back(original, name, remote).await,
+            (None, remote) => {
+                lease::require(&self.core, vec![original.to_owned()]).await?;
+                self.put_back(original, name, remote).await
+            }
         };
         self.observer.observe().await;
         result.map_err(|failure| ApiError::cluster(failure.reason))?;
@@ -281,6 +284,8 @@ impl Cluster {
         if is_moving.map_err(|error| error.message)? {
             return Err(format!("volume `{volume}` is moving between hosts").into());
         }
+        // The lease may have ended during the copy.
+        lease::require(&self.core, vec![volume.to_owned()]).await.map_err(|error| error.message)?;
         let (_, spare) = aside::create(storage, volume, Reason::Replaced, now).await?;
         rename(content(volume, new).await?, spare.clone()).await?;
         let exchange = move |folders: &Folders, _: &str| folders.exchange(&spare, &current);

@@ -1,10 +1,10 @@
-//! Decides whether a replica may run on its data on this host. [`Access::may_write`] is the only place that does; the
-//! modules next to it supply the facts.
+//! Decides whether this host may write its data: through a replica, or by replacing the files. The modules next to this
+//! one supply the facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Core;
-use super::fence::Fenced;
+use super::fence::{Fenced, Fencing};
 use super::freeze::{Freeze, is_frozen};
 use super::handover::{may_have_stale_data, stale_reason};
 use super::shares::awaits_other_writer;
@@ -15,10 +15,16 @@ use crate::view::ClusterView;
 use crate::volumes::missing::{blocker, uses};
 use crate::volumes::standby::Group;
 use crate::volumes::standby::votes::contested;
-use muster_model::{AppName, Generation, Held, Hold, ReplicaId};
+use muster_model::{AppName, Generation, Held, Hold, ReplicaId, is_within};
 
-/// The replicas whose data another host may be writing to.
-pub(super) type NotOwned = BTreeSet<(ReplicaId, Generation)>;
+/// What another host may be writing to.
+#[derive(Debug, Clone, Default)]
+pub(super) struct NotOwned {
+    /// Volumes and folders that a standby copy may have replaced.
+    data: BTreeSet<String>,
+    /// The replicas that mount such data, or data that has moved.
+    replicas: BTreeSet<(ReplicaId, Generation)>,
+}
 
 /// Why a replica may not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,23 +64,19 @@ impl<'a> Access<'a> {
         Self { view, seen, locks, contested, may_be_stale: may_have_stale_data(view) }
     }
 
-    /// Stops the replicas that may not write. `fenced` has the fence's verdict for each one, or is empty.
-    pub(super) fn enforce(
-        &self,
-        desired: &mut [Desired<'_>],
-        fenced: &[Option<Fenced>],
-    ) -> NotOwned {
-        let mut not_owned = NotOwned::new();
+    /// Stops the replicas that may not write.
+    pub(super) fn enforce(&self, desired: &mut [Desired<'_>], fencing: &Fencing) -> NotOwned {
+        let data = fencing.unleased.iter().chain(self.contested.iter().copied()).cloned().collect();
+        let mut replicas = BTreeSet::new();
         for (index, item) in desired.iter_mut().enumerate() {
-            let Err(blocked) = self.may_write(item, fenced.get(index).copied().flatten()) else {
-                continue;
-            };
+            let fenced = fencing.verdicts.get(index).copied().flatten();
+            let Err(blocked) = self.may_write(item, fenced) else { continue };
             if matches!(blocked, Blocked::Fenced(_) | Blocked::NotOwner(_)) {
-                not_owned.insert((item.assignment.replica.clone(), item.assignment.generation));
+                replicas.insert((item.assignment.replica.clone(), item.assignment.generation));
             }
             blocked.stop(item);
         }
-        not_owned
+        NotOwned { data, replicas }
     }
 
     /// Returns the most serious reason why a replica may not run.
@@ -145,15 +147,21 @@ impl Core {
         let mut assigned =
             self.state.plan(&replica.app).into_iter().flat_map(|it| it.of_replica(replica));
         if assigned.any(|one| one.host == self.me && one.generation == generation)
-            && !self.not_owned.contains(&(replica.clone(), generation))
+            && !self.not_owned.replicas.contains(&(replica.clone(), generation))
         {
             return Ok(());
         }
         Err(Failure::waiting("it may not start on this host now".to_owned()))
     }
 
+    /// Returns false if a standby copy may have taken over a volume or folder. Files that are restored here would then be
+    /// set aside as soon as this host learns of that.
+    pub fn has_lease(&self, name: &str) -> bool {
+        !self.not_owned.data.iter().any(|data| is_within(name, data) || is_within(data, name))
+    }
+
     /// Returns true if replicas of an app may not start here, because another host may be writing to their data.
     pub fn is_fenced(&self, app: &AppName) -> bool {
-        self.not_owned.iter().any(|(replica, _)| replica.app == *app)
+        self.not_owned.replicas.iter().any(|(replica, _)| replica.app == *app)
     }
 }

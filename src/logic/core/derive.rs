@@ -136,8 +136,7 @@ impl Core {
         let fencing = self.fence.update(now.moment, around, machine.seen(), &desired);
         let (leaving, given_up) = self.missing.update(now.moment, &view, machine, &desired);
         let locks = Locks { frozen, moving: self.moves.locked(), leaving };
-        self.not_owned =
-            Access::new(&view, machine.seen(), locks).enforce(&mut desired, &fencing.verdicts);
+        self.not_owned = Access::new(&view, machine.seen(), locks).enforce(&mut desired, &fencing);
         let (voters, fenced) = (fencing.voters, fencing.volumes);
         let snapshots = reports(&view, machine);
         self.late_removals.update(&view, &machine.seen().volumes, settled);

@@ -21,7 +21,7 @@ use crate::view::ClusterView;
 use crate::volumes::shares::FAST_MEMBERS_MAX;
 use crate::volumes::standby::fallback::moving_groups;
 use crate::volumes::standby::votes::STABLE_CONTACT_PERIOD;
-use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups};
+use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, local_groups};
 use crate::volumes::witness::{Leases, peer_of};
 use muster_model::{ContainerState, HostId, Liveness, Moment, ReplicaId};
 
@@ -95,6 +95,8 @@ pub(super) struct Fence {
 pub(super) struct Fencing {
     /// The verdict for each desired replica. Empty if none depends on contact.
     pub(super) verdicts: Vec<Option<Fenced>>,
+    /// The volumes and folders on this host that have standby copies and no lease, even if no replica mounts them.
+    pub(super) unleased: BTreeSet<String>,
     /// The members whose majority can decide on a takeover.
     pub(super) voters: BTreeSet<HostId>,
     /// The volumes that they may take over.
@@ -140,7 +142,10 @@ impl Fence {
         let terminating = terminating_writers(view, seen, desired);
         let has_writers = guards.iter().any(Option::is_some) || !terminating.is_empty();
         self.overdue.clear();
-        if !has_writers && volumes.is_empty() && peer.is_none() && !has_copies {
+        let mut copied =
+            BTreeSet::from_iter(local_groups(view).flat_map(|(_, it)| it.volumes.into_keys()));
+        copied.extend(volumes.iter().cloned());
+        if !has_writers && copied.is_empty() && peer.is_none() && !has_copies {
             return Fencing::default();
         }
         self.update_members(now, view, membership);
@@ -157,17 +162,25 @@ impl Fence {
         let counts = |set: &BTreeSet<HostId>| (MEMBERS_MIN..=MEMBERS_MAX).contains(&set.len());
         let may_lose = self.member_sets().any(counts) || peer.is_some();
         let is_overdue = may_lose && self.is_overdue(now, membership, self.timeouts().kill);
+        // A writer that has never stopped needs no new lease until the old one ends.
+        let has_lease = |is_auto: bool, runs: bool| {
+            self.is_open
+                || self.was_open && !is_auto
+                || runs && !self.has_lost_quorum(now, membership)
+        };
+        copied.retain(|name| {
+            !has_lease(may_lose && volumes.contains(name), any_runs) || unannounced.contains(&name)
+        });
         let verdict = |(item, guard): (&Desired<'_>, &Option<Guard>)| {
             let guard = guard.as_ref()?;
             let is_auto = guard.is_auto && may_lose;
-            let may_go_on = runs(item) && !self.has_lost_quorum(now, membership);
             let reason = if guard.is_elsewhere {
                 "another host has taken over its volume"
             } else if !runs(item)
                 && unannounced.iter().any(|volume| mounts(view, item, |name| name == *volume))
             {
                 "waiting for the witness to record the failover"
-            } else if self.is_open || self.was_open && !is_auto || may_go_on {
+            } else if has_lease(is_auto, runs(item)) {
                 return None;
             } else {
                 self.reason(now, membership, guard)
@@ -188,7 +201,12 @@ impl Fence {
             || !arriving(view).is_empty();
         self.overdue.extend(terminating.into_iter().filter(|_| is_overdue));
         let voters = (is_auto && counts(&self.members)).then(|| self.members.clone());
-        Fencing { verdicts, voters: voters.unwrap_or_default(), volumes: Some(volumes) }
+        Fencing {
+            verdicts,
+            unleased: copied,
+            voters: voters.unwrap_or_default(),
+            volumes: Some(volumes),
+        }
     }
 
     /// Returns why a replica may not write without contact.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::handover::{awaits_takeover, moved_to};
+use super::moves::records::committed_target;
 use super::moves::{Move, in_progress, incoming, ordered, outdated_host};
 use crate::view::ClusterView;
 use muster_model::{AppName, DataCopies, Deployment, HostId, Liveness, SealedRevision};
@@ -135,7 +136,7 @@ pub fn with_moves(
         let source = moving.iter().find(|other| other.spec.name == volume).map(|other| &other.from);
         let pinned =
             || pins?.get(&volume).map(|host| moved_to(view, &volume, host).unwrap_or(host));
-        let source = source.or_else(pinned);
+        let source = committed_target(view, &volume).or(source).or_else(pinned);
         // The first attempt of a request that is repeated may have succeeded.
         let is_repeated =
             |host: &HostId| *host == one.to && awaits_takeover(view, &volume, host).is_none();

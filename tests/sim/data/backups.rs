@@ -105,7 +105,8 @@ impl Model {
         let (revision, view) = (self.running(host, App::Shop)?, self.core(host).view());
         let (app, volume) = ((&revision, *view.plans.get(&revision.app)?), ("data", VOLUME));
         let spec = spec_here(&view, app, volume).filter(|_| !is_moving(&view, app, volume))?;
-        (!self.core(host).is_fenced(&revision.app) && !is_on_trial(&view, [VOLUME]))
+        let core = self.core(host);
+        (core.has_lease(VOLUME) && !core.is_fenced(&revision.app) && !is_on_trial(&view, [VOLUME]))
             .then_some(())?;
         Some(CreateVolume { app: revision.app.to_string(), key: "data".to_owned(), spec })
     }

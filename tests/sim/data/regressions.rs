@@ -385,6 +385,16 @@ pub(super) const ALL: &[(&str, u64, &[Step])] = &[
             (2, Move(0, true), 8_000),
         ],
     ),
+    (
+        "second move while the target of a committed move is down",
+        24_000_013,
+        &[
+            (0, Interrupt(12, Mishap::PowerCut), 8_000),
+            (0, Move(0, false), 8_000),
+            (2, Heal, 0),
+            (2, Move(2, true), 8_000),
+        ],
+    ),
 ];
 
 type Case = (&'static str, (Hosts, Shared), u64, &'static [Step]);
@@ -1010,6 +1020,18 @@ pub(super) const WITH_WITNESS_OR_FOLDER: &[Case] = &[
             (1, Up(Shop, 2), 200),
             (1, Unplug(0), 200),
             (1, Interrupt(41, Mishap::PeerCrash), 20_000),
+        ],
+    ),
+    (
+        "restore on an isolated host after its app was scaled to zero",
+        (Hosts::Witness, Shared::Folder),
+        24_000_358,
+        &[
+            (1, Unplug(0), 0),
+            (0, BackUp, 19_000),
+            (0, PowerOff(1), 8_000),
+            (0, Scale(Shop, 0), 8_000),
+            (1, Restore, 8_000),
         ],
     ),
 ];

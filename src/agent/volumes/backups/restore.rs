@@ -13,6 +13,7 @@ use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
 use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
+use crate::volumes::lease;
 use crate::volumes::missing::check_disk;
 use muster_api::{ApiError, RestoreVolumes, RestoredVolume, VolumesRestored};
 use muster_backups::catalog::mismatch;
@@ -240,6 +241,7 @@ impl Cluster {
         &self,
         order: &HostRestore,
     ) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
+        lease::require(&self.core, order.volumes.keys().cloned().collect()).await?;
         let order = order.clone();
         self.core.query(move |core| volumes_of(core, &order)).await?
     }
@@ -283,12 +285,7 @@ fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Sna
             .hint("try again once that update has succeeded or was rolled back"));
         }
         if core.is_fenced(&order.app) {
-            return Err(ApiError::user(format!(
-                "another host may have taken over volume `{name}`"
-            ))
-            .hint(
-                "run `muster ps` to see what its services wait for, and try again once they run",
-            ));
+            return Err(lease::error(name));
         }
         let (app, key) = (order.app.to_string(), key.clone());
         Ok((CreateVolume { app, key, spec }, snapshot.clone()))

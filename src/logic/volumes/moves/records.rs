@@ -62,6 +62,12 @@ pub(crate) fn awaits_install(view: &ClusterView<'_>, source: &HostMoves, set: &S
         && of(view, &set.to).is_some_and(is_willing)
 }
 
+/// Returns the host that has yet to install a volume whose move has committed. Such a move cannot be redirected.
+pub(crate) fn committed_target<'a>(view: &ClusterView<'a>, volume: &str) -> Option<&'a HostId> {
+    let mut moves = outgoing(view).filter(|(_, set)| set.has(volume) && !is_superseded(view, set));
+    moves.find(|(source, set)| awaits_install(view, source, set)).map(|(_, set)| &set.to)
+}
+
 /// Returns true if no move of a volume is under way between two hosts. Older versions keep no record of their moves.
 pub(crate) fn is_move_over(
     view: &ClusterView<'_>,
