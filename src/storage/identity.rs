@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::inspect::inspect_volume;
-use crate::mounts::{MOUNT_TABLE, is_in_memory, mount_above, mount_points, read_only_disks, share};
+use crate::mounts::{MOUNT_TABLE, is_in_memory, is_mounted, mount_above, read_only_disks, share};
 use muster_sync::{Likeness, Mark, if_exists};
 
 /// A folder or file as it was last seen.
@@ -155,11 +155,6 @@ impl Identity {
 pub(crate) fn has_files(path: &Path) -> io::Result<bool> {
     // The deadline keeps the inspection from reading any content.
     Ok(inspect_volume(path, Instant::now())?.is_some_and(|found| !found.empty))
-}
-
-pub(crate) fn is_mounted(disk: &str, mounts: &str) -> bool {
-    // In a chroot, the table lacks the root.
-    disk == "/" || mount_points(mounts).any(|at| at == disk)
 }
 
 /// Follows the links in a path. Returns `None` if nothing is there. Does not access a file server, which may be down.

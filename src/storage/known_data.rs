@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::disk::lock;
-use crate::identity::{Identity, is_mounted};
-use crate::mounts::MOUNT_TABLE;
+use crate::identity::Identity;
+use crate::mounts::{MOUNT_TABLE, is_mounted};
 use muster_logic::volumes::missing::Users;
 use muster_model::{DataLoss, is_within};
 use muster_os::write_private;

@@ -24,6 +24,12 @@ const NETWORK_FILE_SYSTEMS: &[&str] = &[
 /// The mounts that this process sees.
 pub const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
+/// Returns true if a mount table has a disk at this path.
+pub fn is_mounted(disk: &str, mounts: &str) -> bool {
+    // In a chroot, the table lacks the root.
+    disk == "/" || mount_points(mounts).any(|at| at == disk)
+}
+
 /// Returns the paths on which something is mounted.
 pub fn mount_points(mounts: &str) -> impl Iterator<Item = String> {
     mounts.lines().filter_map(|line| line.split(' ').nth(4).map(unescape))

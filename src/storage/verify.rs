@@ -117,12 +117,19 @@ impl Storage {
         Ok(())
     }
 
-    /// Returns the mount points of this host's data disks, excluding those with missing data.
-    pub fn disks(&self) -> BTreeSet<String> {
+    /// Returns this host's data disks, excluding those with missing data. Each mount point has the data that is on it.
+    pub fn disks(&self) -> BTreeMap<String, BTreeMap<String, Users>> {
         let (all, missing) = (self.known.all(), self.missing());
         let disk = |entry: &Entry| Some(entry.identity.as_ref()?.disk.clone());
-        let failed = missing.keys().filter_map(|name| disk(all.get(name)?)).collect();
-        &all.values().filter_map(disk).collect::<BTreeSet<_>>() - &failed
+        let mut disks: BTreeMap<String, BTreeMap<String, Users>> = BTreeMap::new();
+        for (name, entry) in &all {
+            let Some(disk) = disk(entry) else { continue };
+            disks.entry(disk).or_default().insert(name.clone(), entry.users.clone());
+        }
+        for failed in missing.keys().filter_map(|name| disk(all.get(name)?)) {
+            disks.remove(&failed);
+        }
+        disks
     }
 
     /// Accepts what muster has just put in the place of a volume or folder, for example in a move or a restore.

@@ -184,6 +184,14 @@ pub(super) fn annotate_standbys(
                     "; bring `{host}` back to complete its failover, or cancel that with \
                      `muster host forget --force {host}`"
                 ));
+            } else if let Some(host) =
+                claimant.filter(|host| view.state.stepped_aside().contains(host))
+                && let Some(reason) = &mut replica.reason
+            {
+                let host = view.host_name(host);
+                reason.push_str(&format!(
+                    "; `{host}` cannot store the result of its failover, so repair or clear the disk with its state"
+                ));
             } else if let Some((host, copy)) = copy.filter(|_| is_waiting) {
                 let age = format_age(wall.0.saturating_sub(copy.at.0));
                 let countdown = from

@@ -21,11 +21,12 @@ use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use muster_doctor::{AgentState, Port, Subject};
 use muster_git::webhooks::Webhook;
 use muster_logic::core::Core;
+use muster_logic::volumes::missing::is_expected;
 use muster_logic::volumes::standby::health::{
     Overdue, overdue, with_too_few_hosts, without_failover,
 };
 use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
-use muster_model::StoredName;
+use muster_model::{AppName, StoredName};
 use muster_runtime::supervisor::TaskState;
 use muster_storage::mounts;
 use muster_views::ingress::tunnels;
@@ -129,7 +130,7 @@ impl Agent {
         findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);
         findings.extend(muster_doctor::judge_resolver(None, &resolver));
         findings.extend(traffic);
-        findings.extend(check_data_disks(self.storage.disks()).await);
+        findings.extend(check_data_disks(cluster).await);
         findings.extend(check_witness_mount(cluster).await);
         findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
@@ -149,9 +150,31 @@ impl Agent {
     }
 }
 
-/// Reports data disks that are full or nearly full.
-async fn check_data_disks(disks: BTreeSet<String>) -> Vec<Finding> {
-    let check = |disk: String| {
+/// Reports data disks that are full, nearly full or not mounted. A missing disk that services wait for is reported with
+/// those services instead.
+async fn check_data_disks(cluster: &Cluster) -> Vec<Finding> {
+    let disks = cluster.storage.disks();
+    let with_app = move |core: &Core| {
+        let view = core.view();
+        Vec::from_iter(disks.into_iter().map(|(disk, data)| {
+            let mut expected =
+                data.into_iter().filter(|(name, users)| is_expected(&view, name, users));
+            (disk, expected.find_map(|(_, users)| users.into_keys().next()))
+        }))
+    };
+    let disks = cluster.core.query(with_app).await.unwrap_or_default();
+    let table = tokio::fs::read_to_string(mounts::MOUNT_TABLE).await.ok();
+    let check = move |(disk, app): (String, Option<AppName>)| {
+        if table.as_ref().is_some_and(|table| !mounts::is_mounted(&disk, table)) {
+            let app = app?;
+            return Some(Finding::warning(
+                "data",
+                format!("the disk `{disk}` is not mounted, and has data of app `{app}`"),
+                format!(
+                    "mount it before you start the app, or give up its data with `muster down -v -p {app}`"
+                ),
+            ));
+        }
         let space = muster_storage::space_of(disk.as_ref())?;
         let found = format!("{} MiB free for data on `{disk}`", space.free >> 20);
         let remedy = "free some space; `muster volume ls` lists the local copies";

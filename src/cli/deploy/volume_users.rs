@@ -174,23 +174,24 @@ struct VolumeUser {
 /// Returns the services that mount a volume, except for those that are stopped or paused.
 fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<VolumeUser> {
     let index = own_data_of(revision, volume).map(|own| own.replica.index);
-    // A name that depends on the host could be any name.
-    let is_it = |name: &String| name == volume || is_of_any_host(name);
-    let mounting = revision.deployments.iter().filter(|(service, deployment)| {
-        let keys = deployment.volumes().into_iter();
-        let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
-        let is_unnamed = revision.local_data(deployment).iter().any(|data| data.name == volume)
-            || volume.starts_with(&format!("{}_{service}-1_", revision.app));
-        revision.hold(service).is_none() && (is_unnamed || names.any(|name| is_it(&name)))
-    });
     let user = |(service, deployment): (&ServiceName, &Deployment)| {
         let keys = deployment.volumes().into_iter();
-        let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
-        let is_per_host =
-            deployment.replicas == Replicas::Global || names.any(|name| is_of_any_host(&name));
-        VolumeUser { service: service.clone(), index, host: host.into(), is_per_host }
+        let names = Vec::from_iter(keys.flat_map(|key| revision.volume_names(key, 0, None)));
+        // A name that depends on the host could be any name.
+        let has_host_name = names.iter().any(|name| is_of_any_host(name));
+        let is_mounted = has_host_name
+            || names.iter().any(|name| name == volume)
+            || revision.local_data(deployment).iter().any(|data| data.name == volume)
+            || volume.starts_with(&format!("{}_{service}-1_", revision.app));
+        let is_per_host = has_host_name || deployment.replicas == Replicas::Global;
+        (is_mounted && revision.hold(service).is_none()).then(|| VolumeUser {
+            service: service.clone(),
+            index,
+            host: host.into(),
+            is_per_host,
+        })
     };
-    mounting.map(user).collect()
+    revision.deployments.iter().filter_map(user).collect()
 }
 
 impl VolumeUsers {

@@ -204,6 +204,34 @@ fn services_wait_for_their_disk_and_backups_fail_without_it() {
 }
 
 #[test]
+fn doctor_reports_the_missing_disk_of_an_app_that_is_down() {
+    let cluster = &with_disks(1, &["busybox:1"]);
+    App::start(cluster, "photos", "./data:/data", "");
+    sh(cluster, "h1", "MUSTER down -p photos").success();
+    let warning = "`/srv/pool` is not mounted";
+    let warns = || sh(cluster, "h1", "MUSTER doctor").stdout.contains(warning);
+    assert!(!warns());
+    reboot(cluster, "h1", "unplug");
+    assert!(warns());
+    sh(cluster, "h1", "MUSTER down -v -p photos").success();
+    wait_for("the data is given up", SHORT_TIMEOUT, || !warns());
+}
+
+#[test]
+fn volume_without_a_reachable_copy_is_still_listed() {
+    let cluster = &with_disks(2, &["busybox:1"]);
+    let more =
+        "    deploy: {placement: {constraints: [node.hostname == h1]}}\nvolumes: {pictures: }";
+    App::start(cluster, "photos", "pictures:/data", more);
+    cluster.control(&["kill", "h1"]);
+    wait_for("the host is dead", LONG_TIMEOUT, || {
+        sh(cluster, "h2", "MUSTER host ls").stdout.contains("dead")
+    });
+    let listing = sh(cluster, "h2", "MUSTER volume ls").success();
+    assert!(listing.contains("pictures"), "{listing}");
+}
+
+#[test]
 fn existing_container_waits_for_its_anonymous_volume() {
     let cluster = &with_disks(1, &["busybox:1"]);
     let app = App::start(cluster, "unnamed", "/data", "");

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use self::rows::{Listing, Sources, UnlistedPath};
+use self::rows::{Listing, Sources, UnlistedData};
 use super::names::DataNames;
 use crate::errors::{CliResult, Outcome};
 use crate::ui::printer;
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context) -> CliResult {
     } else {
         // Members may not see backups.
         let (names, backups) = tokio::join!(DataNames::load(&client), client.volume_backups());
-        let mut unlisted = unlisted_paths(&all, &names, &client).await;
+        let mut unlisted = unlisted_data(&all, &names, &client).await;
         measure(&mut unlisted, &names, &client).await;
         let (backups, now) = (backups.as_ref().ok(), args::now());
         let sources = Sources { all: &all, names: &names, unlisted, backups, snapshots: None, now };
@@ -54,24 +54,27 @@ pub(super) async fn run(context: &Context) -> CliResult {
     Ok(Outcome::Done)
 }
 
-/// Returns the paths that services write to, and that no host lists because muster does not copy them.
-async fn unlisted_paths(
+/// Returns the data that services write to, and that no host lists: paths that muster does not copy, and whatever may be on
+/// a silent host.
+async fn unlisted_data(
     all: &ClusterVolumes,
     names: &DataNames,
     client: &Client,
-) -> BTreeMap<UnlistedPath, Option<u64>> {
-    let listed = all.hosts.iter().flat_map(|host| &host.volumes).map(|view| &view.volume.name);
-    let listed = BTreeSet::from_iter(listed);
-    let paths = names.0.iter().filter(|data| data.is_writable && is_path_name(&data.name));
-    let paths = Vec::from_iter(paths.filter(|data| !listed.contains(&data.name)));
-    let apps = BTreeSet::from_iter(paths.iter().map(|data| &data.app));
+) -> BTreeMap<UnlistedData, Option<u64>> {
+    let current = all.hosts.iter().flat_map(|host| &host.volumes).filter(|it| it.used_on.is_none());
+    let listed = BTreeSet::from_iter(current.map(|view| &view.volume.name));
+    let may_exist =
+        |name: &str| is_path_name(name) || !all.silent.is_empty() && !name.contains("{{");
+    let written = names.0.iter().filter(|data| data.is_writable && may_exist(&data.name));
+    let unlisted = Vec::from_iter(written.filter(|data| !listed.contains(&data.name)));
+    let apps = BTreeSet::from_iter(unlisted.iter().map(|data| &data.app));
     let details = join_all(apps.into_iter().map(|app| client.app(app))).await;
     let mut found = BTreeMap::new();
     for view in details.iter().flatten().flat_map(|detail| &detail.replicas) {
         let (app, service) = (&view.replica.app, &view.replica.service);
-        for data in paths.iter().filter(|data| data.app == *app && data.service == *service) {
+        for data in unlisted.iter().filter(|data| data.app == *app && data.service == *service) {
             let host = if data.is_on_file_server { "file server" } else { &view.host };
-            found.insert(UnlistedPath { path: data.name.clone(), host: host.to_owned() }, None);
+            found.insert(UnlistedData { name: data.name.clone(), host: host.to_owned() }, None);
         }
     }
     found
@@ -79,11 +82,12 @@ async fn unlisted_paths(
 
 /// Adds the sizes of unlisted paths, if one of them is in a project folder. Only operators may ask for them.
 async fn measure(
-    paths: &mut BTreeMap<UnlistedPath, Option<u64>>,
+    paths: &mut BTreeMap<UnlistedData, Option<u64>>,
     names: &DataNames,
     client: &Client,
 ) {
-    if paths.keys().all(|unlisted| is_path_name(names.in_file(&unlisted.path))) {
+    let is_in_project = |name: &str| is_path_name(name) && !is_path_name(names.in_file(name));
+    if !paths.keys().any(|unlisted| is_in_project(&unlisted.name)) {
         return;
     }
     let request = Protect { dry_run: true, sizes: true, ..Protect::default() };
@@ -92,7 +96,7 @@ async fn measure(
     };
     for set in plan.sets {
         for data in set.data {
-            let path = UnlistedPath { path: data.name, host: set.host.clone() };
+            let path = UnlistedData { name: data.name, host: set.host.clone() };
             paths.entry(path).and_modify(|size| *size = data.size);
         }
     }

@@ -29,10 +29,10 @@ const REASONS: [(Reason, &str); 6] = [
     (Reason::PartialSnapshot, "before an update, incomplete"),
 ];
 
-/// A path that a service writes to, and that its host does not list.
+/// A volume or path that a service writes to, and that its host does not list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct UnlistedPath {
-    pub(super) path: String,
+pub(super) struct UnlistedData {
+    pub(super) name: String,
     pub(super) host: String,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Sources<'s> {
     pub(super) all: &'s ClusterVolumes,
     pub(super) names: &'s DataNames,
     /// With their sizes, where known.
-    pub(super) unlisted: BTreeMap<UnlistedPath, Option<u64>>,
+    pub(super) unlisted: BTreeMap<UnlistedData, Option<u64>>,
     /// `None` if this person cannot see them.
     pub(super) backups: Option<&'s ClusterBackups>,
     /// What the repository has. Only asked for if no host remembers the last backup of some data.
@@ -142,7 +142,7 @@ pub(super) fn of(sources: &Sources<'_>) -> Listing {
     listing
 }
 
-/// Adds unlisted paths, and the data on silent hosts that is known from its standby copies.
+/// Adds unlisted data, and the data on silent hosts that is known from its standby copies.
 fn add_unlisted(items: &mut Vec<HostVolume>, copies: &[StandbyCopy<'_>], sources: &Sources<'_>) {
     let item = |name: &String, host: &str, size| {
         let apps = sources.names.mounts_of(name).map(|data| data.app.clone()).collect();
@@ -162,8 +162,8 @@ fn add_unlisted(items: &mut Vec<HostVolume>, copies: &[StandbyCopy<'_>], sources
         }
     }
     let known = BTreeSet::from_iter(items.iter().map(|item| item.name().clone()));
-    let unlisted = sources.unlisted.iter().filter(|(it, _)| !known.contains(&it.path));
-    items.extend(unlisted.map(|(it, size)| item(&it.path, &it.host, *size)));
+    let unlisted = sources.unlisted.iter().filter(|(it, _)| !known.contains(&it.name));
+    items.extend(unlisted.map(|(it, size)| item(&it.name, &it.host, *size)));
 }
 
 /// Docker lists this folder as a volume if its volumes have a file system of their own.

@@ -55,7 +55,7 @@ fn check_with(all: Value, backups: Option<Value>, snapshots: Option<&[Snapshot]>
     let names = DataNames(vec![mounted("shop_db", "db"), mounted("/srv/shop/data", "./data")]);
     let all = serde_json::from_value(all).unwrap();
     let backups = backups.map(|backups| serde_json::from_value(backups).unwrap());
-    let path = UnlistedPath { path: "/srv/shop/data".to_owned(), host: "h1".to_owned() };
+    let path = UnlistedData { name: "/srv/shop/data".to_owned(), host: "h1".to_owned() };
     let (unlisted, backups, now) =
         ([(path, Some(12_000))].into(), backups.as_ref(), WallSeconds(NOW));
     let listing =
