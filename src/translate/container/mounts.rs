@@ -62,6 +62,18 @@ fn note_read_only(scope: &mut Scope<'_>, volume: &VolumeMount) {
 fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
     let target = &volume.target;
     match (volume.kind, volume.source.as_deref()) {
+        // Compose reads `d:/data` as a path on a Windows drive.
+        (MountType::Volume, None | Some("")) if target.get(1..2) == Some(":") => {
+            let reason = format!(
+                "`{target}` is read as a Windows path, because its source has only one letter"
+            );
+            scope.refused(
+                "volumes",
+                reason,
+                "give the volume a longer name, or use `source` and `target`",
+            );
+            None
+        }
         (MountType::Volume, None | Some("")) => Some(MountSource::Anonymous),
         (MountType::Volume, Some(name)) if scope.project.volumes.contains_key(name) => {
             let options = volume.volume.as_ref();
@@ -225,7 +237,9 @@ fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
                     "if the service only reads `{path}`, add `:ro`, so that it can run on any host"
                 ),
                 None if has_standby => "run `muster volume ls` to see its standby copies",
-                None => "run `muster volume protect` to keep standby copies of data on other hosts",
+                None => {
+                    "unless `muster volume ls` lists standby copies, add them with `muster volume protect`"
+                }
             };
             scope.approximated("volumes", reason, remedy);
         }

@@ -843,6 +843,12 @@ fn unknown_bind_options_are_refused() {
 }
 
 #[test]
+fn volume_name_that_compose_reads_as_a_drive_letter_is_refused() {
+    let service = json!({"volumes": [{"type": "volume", "target": "d:/data"}]});
+    assert_eq!(verdicts(service), ["refused services.web.volumes"]);
+}
+
+#[test]
 fn value_equal_to_the_default_gets_no_note() {
     for service in [
         json!({"isolation": "default"}),
