@@ -20,7 +20,9 @@ use muster_logic::volumes::standby::damage::PendingSet;
 use muster_logic::volumes::standby::leaders::{self, AppGroup};
 use muster_logic::volumes::standby::sync::in_sync;
 use muster_logic::volumes::standby::sync_gaps::database_ahead_of;
-use muster_logic::volumes::standby::{Group, automatic_successor, groups, manual_successor, votes};
+use muster_logic::volumes::standby::{
+    Group, automatic_successor, drained_keeper, groups, manual_successor, votes,
+};
 use muster_logic::volumes::witness::report_of;
 use muster_model::{
     AppName, HostId, Liveness, Plan, SealedRevision, ServiceName, StandbyCopy, Takeover, Waiting,
@@ -269,8 +271,19 @@ pub(super) fn annotate_standbys(
     }
 }
 
+/// Says how to use a standby copy that is on a drained host, if there is one.
+pub fn activation_hint(view: &ClusterView<'_>, group: &Group, from: &HostId) -> Option<String> {
+    let host = view.host_name(drained_keeper(view, group, from)?);
+    Some(format!(
+        "to let the standby copy on `{host}` take over, run `muster host activate {host}` first"
+    ))
+}
+
 /// Says how to continue if no live host can take a group over from a dead one.
 fn advice_without_successor(view: &ClusterView<'_>, group: &Group, from: &HostId) -> String {
+    if let Some(hint) = activation_hint(view, group, from) {
+        return format!("; {hint}");
+    }
     let is_usable =
         |copy: &StandbyCopy| copy.from == *from && copy.number == group.last_takeover(view);
     let keeper = view.hosts.keys().find(|host| {

@@ -19,10 +19,12 @@ use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::lost::newest_local_copy;
+use muster_logic::volumes::standby::leaders;
 use muster_logic::volumes::uses::{current_on, needs_up_without};
 use muster_logic::volumes::{last_run, may_mount};
 use muster_model::{AppName, HostId, Intent, Plan, WallSeconds, is_path_name};
 use muster_views::hosts::unknown_host_hint;
+use muster_views::standbys::activation_hint;
 use muster_views::{format_age, preview};
 
 /// Interval between attempts to notify removed hosts.
@@ -115,6 +117,8 @@ struct LostVolume {
     aside: Option<String>,
     /// Whether the volume's services wait for `muster up`.
     needs_up: bool,
+    /// How to fail over instead, if the standby copy is on a drained host.
+    activation_hint: Option<String>,
     /// How to continue from the volume's backup, if it has one.
     restore_hint: Option<String>,
 }
@@ -138,16 +142,16 @@ impl LostVolume {
             self.aside.as_ref().filter(|_| self.copy_on.is_none() && self.standby_on.is_none());
         let aside =
             aside.map(|name| format!("; `muster volume recover {name}` then puts older data back"));
-        let backup = self.restore_hint.as_ref().map(|hint| format!("; {hint}"));
+        let hints = self.activation_hint.iter().chain(&self.restore_hint);
+        let hints = String::from_iter(hints.map(|hint| format!("; {hint}")));
         Change {
             action: Action::Remove,
             subject: format!("{kind} {}", self.name),
             host: host.to_owned(),
             reason: format!(
-                "its data stays on that host's disk; {when}the new replica {data}{}{}{}",
+                "its data stays on that host's disk; {when}the new replica {data}{}{}{hints}",
                 standby.unwrap_or_default(),
                 aside.unwrap_or_default(),
-                backup.unwrap_or_default()
             ),
             reload: false,
         }
@@ -179,7 +183,10 @@ fn plan_removal(core: &Core, wanted: &str, now: WallSeconds) -> Result<RemovalPl
     // The plan of an app that is down does not follow its data.
     volumes.retain(|volume| moved_to(&view, &volume.name, &id).is_none());
     let backups = core.state().backups().find(|(host, _)| **host == id).map(|(_, it)| &it.volumes);
+    let sets = leaders::all(&view);
     for volume in &mut volumes {
+        let set = sets.iter().find(|set| set.group.volumes.contains_key(&volume.name));
+        volume.activation_hint = set.and_then(|set| activation_hint(&view, &set.group, &id));
         let backup = backups.and_then(|all| all.get(&volume.name)).filter(|it| it.last.is_some());
         volume.restore_hint = backup.and_then(|it| Some(restore_hint(core, it.apps.first()?)));
     }
@@ -256,6 +263,7 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
             standby_on,
             aside,
             needs_up,
+            activation_hint: None,
             restore_hint: None,
         }
     });
@@ -403,6 +411,7 @@ mod tests {
                 standby_on: None,
                 aside: None,
                 needs_up: false,
+                activation_hint: None,
                 restore_hint: None,
             }]
         };
@@ -422,6 +431,7 @@ mod tests {
                 standby_on,
                 aside,
                 needs_up: false,
+                activation_hint: None,
                 restore_hint: None,
             };
             assert_eq!(lost.change("h2").reason.contains("recover data.old-"), is_suggested);

@@ -20,7 +20,7 @@ use std::time::Duration;
 pub use self::freshness::{automatic_successor, overdue_report};
 pub use self::keepers::{is_first_keeper, keepers};
 pub(crate) use self::selection::{awaits_verification, new_takeover};
-pub use self::selection::{is_chosen, manual_successor, successor};
+pub use self::selection::{drained_keeper, is_chosen, manual_successor, successor};
 use super::copyable::skip_reason;
 use super::handover::has_left;
 use super::missing::lacks;

@@ -429,6 +429,15 @@ fn app_that_is_down_follows_a_shared_folder_until_its_own_are_deleted() {
     });
     // Otherwise, the folder would fail over.
     run("h1", "MUSTER host drain --detach h1");
+    for command in
+        ["ps -p gallery", "volume failover --dry-run gallery", "host forget --dry-run --force h2"]
+    {
+        let CommandOutput { stdout, stderr, .. } = sh(cluster, "h1", &format!("MUSTER {command}"));
+        assert!(
+            format!("{stdout}{stderr}").contains("`muster host activate h1`"),
+            "{stdout}{stderr}"
+        );
+    }
     sh(cluster, "h1", "MUSTER host forget --yes --force h2").assert_exit(0, "after `muster up`");
     run("h1", "MUSTER host activate --detach h1");
     wait_for("the service says what it waits for", SHORT_TIMEOUT, || {

@@ -21,7 +21,7 @@ use muster_logic::volumes::witness::{ID_LABEL, label};
 use muster_model::{AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, WallSeconds};
 use muster_views::format_age;
 use muster_views::hosts::unknown_host_hint;
-use muster_views::standbys::{apps_using, failing_over};
+use muster_views::standbys::{activation_hint, apps_using, failing_over};
 use muster_views::sync::outcomes::promised;
 
 /// Maximum time until the coordinator has planned the change.
@@ -165,6 +165,9 @@ fn prepare(
     let number = group.last_takeover(view);
     let found = manual_successor(view, (revision, group), (from, number), on);
     let (host, copy @ StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
+        if let Some(hint) = activation_hint(view, group, from) {
+            return ApiError::user(format!("no active host has a copy of volume `{name}`")).hint(hint);
+        }
         let subject = request
             .host
             .as_ref()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Group, sync};
 use crate::view::ClusterView;
 use crate::volumes::missing::lacks;
-use muster_model::{HostId, Integrity, Liveness, Revision, StandbyCopy, Takeover};
+use muster_model::{Availability, HostId, Integrity, Liveness, Revision, StandbyCopy, Takeover};
 
 /// Returns the copy from which the volumes can continue, optionally only on one host: one that is in sync, or else the
 /// newest that is not damaged. `from` had the volumes, and `number` counts earlier takeovers.
@@ -43,6 +43,22 @@ pub fn manual_successor<'a>(
         let found = successor(view, subject, (&last.from, number.checked_sub(1)?), on);
         found.filter(|(host, _)| *host != from)
     })
+}
+
+/// Returns a live host whose copy cannot take over because the host is drained.
+pub fn drained_keeper<'a>(
+    view: &ClusterView<'a>,
+    group: &Group,
+    from: &HostId,
+) -> Option<&'a HostId> {
+    let is_current =
+        |copy: &StandbyCopy| copy.from == *from && copy.number == group.last_takeover(view);
+    let mut drained = view.hosts.iter().filter(|(_, host)| {
+        host.liveness == Liveness::Alive && host.availability() == Availability::Drain
+    });
+    drained
+        .find(|(host, _)| group.copy_on(view, host).is_some_and(is_current))
+        .map(|(host, _)| *host)
 }
 
 /// Describes the takeover of a host's copy. `has_stopped` says whether `from` is known to have stopped writing: otherwise,
