@@ -31,8 +31,8 @@ pub fn judge_stores(hosts: &[HostSummary]) -> Vec<Finding> {
         Finding::problem(
             "state",
             format!("the agent on `{}` cannot write its state", host.name),
-            "free some space on the disk of its data directory, or remount it writable; until \
-             then, that host rejects changes",
+            "check whether the disk of its data directory is full, read-only or hanging; until it \
+             works again, that host rejects changes",
         )
     };
     let parts =

@@ -796,3 +796,15 @@ pub(crate) fn stop_the_set_of_a_missing_folder() {
     model.take((0, Action::Heal, 10_000));
     assert!(model.world.is_mounted(owner, VOLUME), "the database has not resumed");
 }
+
+/// Rolls an update back on an owner that is cut off. The standby copy has taken over, so its files must stay as they are.
+pub(crate) fn roll_back_without_a_lease() {
+    let mut model = Model::launch(Setup { hosts: Hosts::Auto(3), shared: Shared::Volume }, 1, true);
+    let owner = model.owner().expect("the app runs");
+    model.take((owner, Action::Update(App::Shop, false), 60_000)).expect("nothing is in the way");
+    model.take((owner, Action::Isolate(owner), 40_000)).expect("its agent runs");
+    let before = model.world.contents.of(owner, VOLUME);
+    model.take((owner, Action::RollbackWithData(App::Shop), 20_000)).expect("it has a snapshot");
+    assert_eq!(model.world.contents.of(owner, VOLUME), before);
+    model.recover();
+}

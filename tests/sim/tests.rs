@@ -546,6 +546,11 @@ fn app_fails_over_although_its_partner_has_just_gone_down() {
 }
 
 #[test]
+fn rollback_with_data_waits_for_a_lease() {
+    data::roll_back_without_a_lease();
+}
+
+#[test]
 fn data_loss_regressions_stay_fixed() {
     data::replay_regressions();
 }

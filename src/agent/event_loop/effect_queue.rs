@@ -23,8 +23,11 @@ use muster_swarm::Durability;
 const QUEUE_SIZE: usize = 256;
 /// Interval between writes to a disk that refused the last one.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a disk that does not answer counts as failing. A busy disk can take many seconds for a sync.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a disk that does not answer counts as failing. A busy disk can take many seconds for a sync, but the
+/// watchdog allows the core only a minute.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The error of writes from then on.
+const STALLED: &str = "the disk does not answer";
 
 /// Notifies the requester whether the results of an event were stored.
 pub(crate) type CommitAck = oneshot::Sender<Result<(), String>>;
@@ -82,7 +85,8 @@ impl EffectQueue {
             disk,
             gate: Arc::clone(&gate),
             inbox,
-            entries: Vec::new(),
+            current: Vec::new(),
+            next: Vec::new(),
             is_failing: false,
             deferred: Vec::new(),
         };
@@ -169,8 +173,10 @@ struct Writer<D> {
     disk: Arc<D>,
     gate: Arc<Gate>,
     inbox: mpsc::Receiver<Entry>,
-    /// The entries that are being written, followed by those that have arrived during a slow write.
-    entries: Vec<Entry>,
+    /// The entries that are being written.
+    current: Vec<Entry>,
+    /// The entries that have arrived during a slow write.
+    next: Vec<Entry>,
     is_failing: bool,
     /// Effects that wait for the disk to work again. The core orders one machine at a time, and stops voting.
     deferred: Vec<Effect>,
@@ -179,9 +185,10 @@ struct Writer<D> {
 impl<D: Disk> Writer<D> {
     async fn run(mut self) {
         loop {
-            if self.entries.is_empty() {
+            self.current = std::mem::take(&mut self.next);
+            if self.current.is_empty() {
                 // Cancel-safe: unreceived entries stay in the channel.
-                let received = self.inbox.recv_many(&mut self.entries, QUEUE_SIZE);
+                let received = self.inbox.recv_many(&mut self.current, QUEUE_SIZE);
                 let received = match self.is_failing {
                     true => timeout(RETRY_INTERVAL, received).await.ok(),
                     false => Some(received.await),
@@ -190,15 +197,9 @@ impl<D: Disk> Writer<D> {
                     return;
                 }
             }
-            let n_entries = self.entries.len();
             let result = self.write().await;
-            for Entry { effects, ack, _slot, .. } in self.entries.drain(..n_entries) {
-                for effect in effects {
-                    match self.is_failing && effect.wait() == Wait::UntilStored {
-                        true => self.deferred.push(effect),
-                        false => self.gate.pass(effect),
-                    }
-                }
+            for Entry { effects, ack, _slot, .. } in std::mem::take(&mut self.current) {
+                effects.into_iter().for_each(|effect| self.execute(effect));
                 if let Some(ack) = ack {
                     // The requester may be gone.
                     let _ = ack.send(result.clone());
@@ -207,60 +208,101 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    /// Writes the records of all entries.
+    fn execute(&mut self, effect: Effect) {
+        match self.is_failing && effect.wait() == Wait::UntilStored {
+            true => self.deferred.push(effect),
+            false => self.gate.pass(effect),
+        }
+    }
+
+    /// Writes the records of the current entries.
     async fn write(&mut self) -> Result<(), String> {
-        let writes: Arc<[StoreWrite]> =
-            self.entries.iter_mut().flat_map(|entry| entry.writes.drain(..)).collect();
+        let writes = Vec::from_iter(self.current.iter_mut().flat_map(|it| it.writes.drain(..)));
         if writes.is_empty() && !self.is_failing {
             return Ok(());
         }
         // Records of failed writes are written with these, and some of them have to be synced.
         let is_synced = |entry: &Entry| entry.durability == Durability::Synced;
-        let synced = self.is_failing || self.entries.iter().any(is_synced);
+        let synced = self.is_failing || self.current.iter().any(is_synced);
         let durability = if synced { Durability::Synced } else { Durability::Lazy };
         self.gate.with(|unwritten| unwritten.add(&self.gate.host, &writes));
         let disk = Arc::clone(&self.disk);
         let mut write = tokio::task::spawn_blocking(move || disk.write(&writes, durability));
-        let result = match timeout(SLOW_WRITE_THRESHOLD, &mut write).await {
-            Ok(result) => result,
+        let (result, has_stalled) = match timeout(SLOW_WRITE_THRESHOLD, &mut write).await {
+            Ok(result) => (result, false),
             Err(_) => self.await_slow(write).await,
         };
         let result = result.unwrap_or_else(|panic| Err(panic.to_string()));
         match &result {
-            Ok(()) => {
-                self.gate.with(Unwritten::clear);
-                if std::mem::take(&mut self.is_failing) {
-                    tracing::info!("the store is writable again");
-                    self.gate.sink.set_writable(true);
-                    self.deferred.drain(..).for_each(|effect| self.gate.pass(effect));
-                }
-            }
+            Ok(()) => self.gate.with(Unwritten::clear),
             Err(error) => self.fail(error),
+        }
+        // After a stall, deferred effects may depend on the next write.
+        if self.is_failing && result.is_ok() && !has_stalled {
+            tracing::info!("the store is writable again");
+            self.is_failing = false;
+            self.gate.sink.set_writable(true);
+            self.deferred.drain(..).for_each(|effect| self.gate.pass(effect));
         }
         result
     }
 
-    /// Waits for a slow write, and meanwhile executes the effects that do not depend on it.
-    async fn await_slow<T>(&mut self, write: impl Future<Output = T>) -> T {
+    /// Waits for a slow write, and meanwhile executes the effects that do not depend on it. Also returns whether it took
+    /// so long that all entries were treated as failed.
+    async fn await_slow<T>(&mut self, write: impl Future<Output = T>) -> (T, bool) {
         let mut unwritten = self.gate.with(|unwritten| unwritten.clone());
-        self.entries.iter_mut().for_each(|entry| self.gate.pass_early(entry, &unwritten));
-        let (mut write, mut stalled) = (pin!(write), pin!(sleep(STALL_TIMEOUT)));
+        self.current.iter_mut().for_each(|entry| self.gate.pass_early(entry, &unwritten));
+        let (mut write, mut stall) = (pin!(write), pin!(sleep(STALL_TIMEOUT)));
+        let mut has_stalled = false;
         loop {
             // All branches are cancel-safe.
             let arrived = tokio::select! {
-                result = &mut write => return result,
+                result = &mut write => return (result, has_stalled),
                 Some(entry) = self.inbox.recv() => Some(entry),
-                () = &mut stalled, if !self.is_failing => None,
+                () = &mut stall, if !has_stalled => None,
             };
-            let Some(mut entry) = arrived else {
-                self.fail("the disk does not answer");
-                continue;
+            let entries = match arrived {
+                Some(mut entry) => {
+                    unwritten.add(&self.gate.host, &entry.writes);
+                    self.gate.pass_early(&mut entry, &unwritten);
+                    vec![entry]
+                }
+                None => {
+                    has_stalled = true;
+                    self.fail(STALLED);
+                    self.current.drain(..).chain(self.next.drain(..)).collect()
+                }
             };
-            unwritten.add(&self.gate.host, &entry.writes);
-            self.gate.pass_early(&mut entry, &unwritten);
-            if !entry.writes.is_empty() || !entry.effects.is_empty() || entry.ack.is_some() {
-                self.entries.push(entry);
+            for mut entry in entries {
+                if has_stalled {
+                    self.give_up(&mut entry);
+                }
+                self.postpone(entry);
             }
+        }
+    }
+
+    /// Treats an entry as if its write had failed. Its records are still written later.
+    fn give_up(&mut self, entry: &mut Entry) {
+        // The remaining messages have unwritten decisions, which other hosts request later.
+        let effects = entry.effects.drain(..).filter(|it| !matches!(it, Effect::Send { .. }));
+        effects.for_each(|effect| self.execute(effect));
+        if let Some(ack) = entry.ack.take() {
+            let _ = ack.send(Err(STALLED.to_owned()));
+        }
+    }
+
+    /// Keeps an entry for the next write. If nothing waits for it, it is merged into the last one, so that the backlog
+    /// never outgrows the state. The first entry always stays, and its slot keeps the queue from looking idle.
+    fn postpone(&mut self, entry: Entry) {
+        let is_awaited = entry.ack.is_some() || !entry.effects.is_empty();
+        let Some(last) = self.next.last_mut().filter(|_| !is_awaited) else {
+            return self.next.push(entry);
+        };
+        last.writes.retain(|old| !entry.writes.iter().any(|new| new.replaces(old)));
+        last.writes.extend(entry.writes);
+        if entry.durability == Durability::Synced {
+            last.durability = Durability::Synced;
         }
     }
 

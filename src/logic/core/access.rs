@@ -26,6 +26,13 @@ pub(super) struct NotOwned {
     replicas: BTreeSet<(ReplicaId, Generation)>,
 }
 
+impl NotOwned {
+    /// Returns true if a standby copy may have replaced a volume or folder, or a part of it.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.data.iter().any(|data| is_within(name, data) || is_within(data, name))
+    }
+}
+
 /// Why a replica may not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Blocked {
@@ -157,7 +164,7 @@ impl Core {
     /// Returns false if a standby copy may have taken over a volume or folder. Files that are restored here would then be
     /// set aside as soon as this host learns of that.
     pub fn has_lease(&self, name: &str) -> bool {
-        !self.not_owned.data.iter().any(|data| is_within(name, data) || is_within(data, name))
+        !self.not_owned.contains(name)
     }
 
     /// Returns true if replicas of an app may not start here, because another host may be writing to their data.

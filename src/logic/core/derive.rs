@@ -138,7 +138,7 @@ impl Core {
         let locks = Locks { frozen, moving: self.moves.locked(), leaving };
         self.not_owned = Access::new(&view, machine.seen(), locks).enforce(&mut desired, &fencing);
         let (voters, fenced) = (fencing.voters, fencing.volumes);
-        let snapshots = reports(&view, machine);
+        let snapshots = reports(&view, machine, &self.not_owned);
         self.late_removals.update(&view, &machine.seen().volumes, settled);
         let mut spared = None;
         if settled {
@@ -228,6 +228,8 @@ impl Core {
         facts.floating.clone_from(&self.floating);
         facts.ingress_problems.clone_from(&self.ingress_problems);
         facts.steps_aside = self.steps_aside;
+        let unstored = self.state.standbys_of(&self.me).filter(|_| self.steps_aside);
+        facts.overdue_copies = unstored.map(|own| own.overdue.clone()).unwrap_or_default();
         facts.stuck_networks = self.machine.stuck_networks();
         facts.state_problems = self.state_problems();
         let record = self.state.write(RecordKey::Host, &Fact::Host(Box::new(facts)));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::access::NotOwned;
 use crate::host::HostMachine;
 use crate::view::ClusterView;
 use crate::volumes::handover::is_in_transit;
@@ -30,6 +31,7 @@ pub(super) fn stop_reason(view: &ClusterView<'_>, replica: &ReplicaId) -> Option
 pub(super) fn reports(
     view: &ClusterView<'_>,
     machine: &HostMachine,
+    not_owned: &NotOwned,
 ) -> BTreeMap<AppName, SnapshotReport> {
     let own = view.state.standbys_of(view.me);
     let mut reports = own.map(|own| own.snapshots.clone()).unwrap_or_default();
@@ -57,7 +59,11 @@ pub(super) fn reports(
                 || view.has_volume(view.me, &incoming(name)) && !view.has_volume(view.me, name)
         };
         let mut data = progress.snapshot.data.get(view.me).into_iter().flatten();
+        // A takeover would undo the restore.
+        let awaits_lease = progress.stage == SnapshotStage::StoppingToRestore
+            && data.clone().any(|name| not_owned.contains(name));
         if takes_part
+            && !awaits_lease
             && has_stopped
             && machine.all_starting().all(|(replica, _)| replica.app != **app)
         {

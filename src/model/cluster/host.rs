@@ -65,6 +65,10 @@ pub struct HostFacts {
     /// agents never set this, and coordinate apps anyway.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub steps_aside: bool,
+    /// While the host steps aside: its [`HostStandbys::overdue`](crate::HostStandbys::overdue), which it cannot store, and
+    /// so cannot publish there.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub overdue_copies: BTreeMap<String, crate::WallSeconds>,
     /// Parts of the state that the host's agent cannot read or process. Each completes a sentence that starts with the
     /// agent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -258,6 +262,7 @@ impl HostFacts {
             disk_full: false,
             store_failing: false,
             steps_aside: false,
+            overdue_copies: BTreeMap::new(),
             state_problems: Vec::new(),
             yields_subnet: true,
             reloads: true,

@@ -52,3 +52,33 @@ pub enum StoreWrite {
         host: HostId,
     },
 }
+
+impl StoreWrite {
+    /// Returns true if an earlier write has no effect once this one is stored.
+    pub fn replaces(&self, earlier: &Self) -> bool {
+        self.key() == earlier.key()
+    }
+
+    fn key(&self) -> Key<'_> {
+        match self {
+            Self::Record(Record { owner, key, .. }) | Self::ForgetRecord { owner, key } => {
+                Key::Record(owner, key)
+            }
+            Self::Revision(revision) => Key::Revision(&revision.app, revision.id()),
+            Self::ForgetRevision { app, id } => Key::Revision(app, id),
+            Self::Block(NetworkBlock { app, network, .. }) | Self::ForgetBlock { app, network } => {
+                Key::Block(app, network)
+            }
+            Self::Peer { host, .. } | Self::ForgetPeer { host } => Key::Peer(host),
+        }
+    }
+}
+
+/// The entry of the store that a write changes.
+#[derive(PartialEq, Eq)]
+enum Key<'w> {
+    Record(&'w HostId, &'w RecordKey),
+    Revision(&'w AppName, &'w RevisionId),
+    Block(&'w AppName, &'w NetworkName),
+    Peer(&'w HostId),
+}

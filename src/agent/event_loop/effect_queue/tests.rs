@@ -88,6 +88,10 @@ fn persist() -> Effect {
     Effect::Persist { write: StoreWrite::ForgetPeer { host: "a".into() }, durable: true }
 }
 
+fn decide(key: RecordKey) -> Effect {
+    Effect::Persist { write: StoreWrite::Record(record(key)), durable: true }
+}
+
 fn send(message: Message) -> Effect {
     let address = SocketAddr::from(([127, 0, 0, 1], 1));
     Effect::Send { to: HostId::from("b"), address, message }
@@ -141,10 +145,24 @@ async fn row_24_slow_disk_delays_durable_effects_but_not_probes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_disk_only_delays_the_effects_that_depend_on_it() {
+async fn slow_write_delays_decisions_but_no_other_messages() {
     let disk = Arc::new(SlowDisk::default());
     let (queue, mut seen, supervisor) = start(&disk);
-    let decide = |key| Effect::Persist { write: StoreWrite::Record(record(key)), durable: true };
+    queue
+        .push(vec![decide(RecordKey::Standbys), send_record(RecordKey::Standbys), gossip()], None)
+        .await;
+    disk.begun.notified().await;
+    tokio::time::advance(SLOW_WRITE_THRESHOLD).await;
+    assert_eq!(seen.recv().await.unwrap(), "news Host");
+    disk.allow();
+    assert_eq!(seen.recv().await.unwrap(), "news Standbys");
+    supervisor.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_disk_counts_as_failing_and_never_blocks_the_core() {
+    let disk = Arc::new(SlowDisk::default());
+    let (queue, mut seen, supervisor) = start(&disk);
     let votes = vec![
         decide(RecordKey::Standbys),
         Effect::Barrier(1),
@@ -156,22 +174,32 @@ async fn stalled_disk_only_delays_the_effects_that_depend_on_it() {
     tokio::time::advance(SLOW_WRITE_THRESHOLD).await;
     assert_eq!(seen.recv().await.unwrap(), "news Host");
 
-    queue.push(vec![decide(RecordKey::Backups), send_record(RecordKey::Backups)], None).await;
-    // Messages that have left take up no room in the queue.
+    let (ack, stored) = oneshot::channel();
+    queue.push(vec![decide(RecordKey::Backups), send_record(RecordKey::Backups)], Some(ack)).await;
+    // The queue never fills up, so the core keeps running.
     for _ in 0..=QUEUE_SIZE {
-        queue.push(vec![gossip()], None).await;
+        queue.push(vec![persist(), gossip()], None).await;
         assert_eq!(seen.recv().await.unwrap(), "news Host");
     }
     tokio::time::advance(STALL_TIMEOUT).await;
     assert_eq!(seen.recv().await.unwrap(), "writable: false");
+    assert_eq!(stored.await.unwrap(), Err(STALLED.to_owned()));
+    for _ in 0..=QUEUE_SIZE {
+        queue
+            .push(vec![decide(RecordKey::Backups), send_record(RecordKey::Backups), gossip()], None)
+            .await;
+        assert_eq!(seen.recv().await.unwrap(), "news Host");
+    }
 
     disk.allow();
-    for expected in ["writable: true", "Barrier(1)", "news Standbys"] {
+    disk.begun.notified().await;
+    assert!(seen.try_recv().is_err(), "the first write did not store the later decisions");
+    disk.allow();
+    for expected in ["writable: true", "Barrier(1)"] {
         assert_eq!(seen.recv().await.unwrap(), expected);
     }
-    disk.begun.notified().await;
-    assert!(seen.try_recv().is_err(), "the first write did not store the second decision");
-    disk.allow();
+    assert_eq!(disk.state.lock().unwrap().1, [1, 2], "each key is written once");
+    queue.push(vec![send_record(RecordKey::Backups)], None).await;
     assert_eq!(seen.recv().await.unwrap(), "news Backups");
     supervisor.stop().await;
 }

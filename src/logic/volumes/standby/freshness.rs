@@ -21,7 +21,9 @@ pub fn automatic_successor<'a>(
     (revision, group): (&Revision, &Group),
     (from, number): (&HostId, u64),
 ) -> Option<(&'a HostId, &'a StandbyCopy)> {
-    let limit = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
+    let stored = view.state.standbys_of(from).and_then(|own| own.overdue.get(group.name()));
+    let limit =
+        stored.max(view.hosts.get(from).and_then(|it| it.facts.overdue_copies.get(group.name())));
     let newest = successor(view, (revision, group), (from, number), None);
     let newest =
         newest.filter(|_| !is_deliberate(view, from, group) && !is_part_of_larger_set(view, group));

@@ -17,6 +17,15 @@ fn with_state_disk(n_hosts: usize) -> Cluster {
     cluster
 }
 
+/// Starts an app on h1 that can fail over to h2.
+fn start_with_auto_failover(cluster: &Cluster) -> App<'_> {
+    sh(cluster, "h1", "MUSTER host drain --detach h3").success();
+    let app = App::with_folder(cluster, "photos", AUTO, "");
+    app.await_copy("h2", "one");
+    await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
+    app
+}
+
 fn state_disk(cluster: &Cluster, action: &str) {
     cluster.control(&["disk", "h1", STATE, action]);
 }
@@ -34,11 +43,7 @@ fn copies_are_updated_while_the_state_disk_of_the_owner_is_full() {
 #[test]
 fn row_24_isolated_owner_stops_its_services_although_its_state_disk_has_stalled() {
     let cluster = &with_state_disk(3);
-    sh(cluster, "h1", "MUSTER host drain --detach h3").success();
-    let app = App::with_folder(cluster, "photos", AUTO, "");
-    app.await_copy("h2", "one");
-    await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
-
+    let app = start_with_auto_failover(cluster);
     state_disk(cluster, "stall");
     for other in ["h2", "h3"] {
         cluster.control(&["partition", "h1", other]);
@@ -53,4 +58,15 @@ fn row_24_isolated_owner_stops_its_services_although_its_state_disk_has_stalled(
     }
     app.await_copy("h1", "two");
     assert!(cluster.containers("h1", "photos").is_empty());
+}
+
+#[test]
+fn copy_that_fell_behind_during_a_stall_does_not_take_over_by_itself() {
+    let cluster = &with_state_disk(3);
+    let app = start_with_auto_failover(cluster);
+    state_disk(cluster, "stall");
+    await_output(cluster, "h2", "MUSTER host whatif h1", "overdue");
+    app.assert_runs("h1", "one");
+    state_disk(cluster, "resume");
+    await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
 }
