@@ -72,7 +72,10 @@ async fn unlisted_data(
     let mut found = BTreeMap::new();
     for view in details.iter().flatten().flat_map(|detail| &detail.replicas) {
         let (app, service) = (&view.replica.app, &view.replica.service);
-        for data in unlisted.iter().filter(|data| data.app == *app && data.service == *service) {
+        // A host that has answered would have listed its volumes.
+        let has_answered = all.hosts.iter().any(|one| one.host == view.host);
+        let own = unlisted.iter().filter(|data| data.app == *app && data.service == *service);
+        for data in own.filter(|data| is_path_name(&data.name) || !has_answered) {
             let host = if data.is_on_file_server { "file server" } else { &view.host };
             found.insert(UnlistedData { name: data.name.clone(), host: host.to_owned() }, None);
         }
