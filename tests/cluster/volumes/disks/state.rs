@@ -65,8 +65,9 @@ fn copy_that_fell_behind_during_a_stall_does_not_take_over_by_itself() {
     let cluster = &with_state_disk(3);
     let app = start_with_auto_failover(cluster);
     state_disk(cluster, "stall");
+    app.write("h1", "two");
     await_output(cluster, "h2", "MUSTER host whatif h1", "overdue");
-    app.assert_runs("h1", "one");
+    app.assert_runs("h1", "one two");
     state_disk(cluster, "resume");
     await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
 }
