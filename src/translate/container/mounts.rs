@@ -62,16 +62,8 @@ fn note_read_only(scope: &mut Scope<'_>, volume: &VolumeMount) {
 fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
     let target = &volume.target;
     match (volume.kind, volume.source.as_deref()) {
-        // Compose reads `d:/data` as a path on a Windows drive.
-        (MountType::Volume, None | Some("")) if target.get(1..2) == Some(":") => {
-            let reason = format!(
-                "`{target}` is read as a Windows path, because its source has only one letter"
-            );
-            scope.refused(
-                "volumes",
-                reason,
-                "give the volume a longer name, or use `source` and `target`",
-            );
+        (MountType::Volume, None | Some("")) if has_drive_letter(target) => {
+            refuse_windows_path(scope, target);
             None
         }
         (MountType::Volume, None | Some("")) => Some(MountSource::Anonymous),
@@ -100,9 +92,10 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
         (MountType::Bind, Some(path)) if path.starts_with('/') => {
             Some(bind(scope, path, volume.bind.as_ref()))
         }
-        (MountType::Bind, Some(path)) if muster_os::path::is_absolute(path) => {
-            let reason = format!("no host has the Windows path `{path}`");
-            scope.refused("volumes.source", reason, "use a named volume, or a path of the hosts");
+        (MountType::Bind, Some(path))
+            if has_drive_letter(path) || muster_os::path::is_absolute(path) =>
+        {
+            refuse_windows_path(scope, path);
             None
         }
         (MountType::Bind, path) => {
@@ -137,6 +130,17 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
             None
         }
     }
+}
+
+fn has_drive_letter(path: &str) -> bool {
+    matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic())
+}
+
+/// Compose also reads `d:/data` as a path on a Windows drive if there is a volume `d`.
+fn refuse_windows_path(scope: &mut Scope<'_>, path: &str) {
+    let reason = format!("no host has the Windows path `{path}`");
+    let remedy = "use a path of the hosts, or a volume whose name has at least two letters";
+    scope.refused("volumes.source", reason, remedy);
 }
 
 fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> MountSource {

@@ -844,8 +844,13 @@ fn unknown_bind_options_are_refused() {
 
 #[test]
 fn volume_name_that_compose_reads_as_a_drive_letter_is_refused() {
-    let service = json!({"volumes": [{"type": "volume", "target": "d:/data"}]});
-    assert_eq!(verdicts(service), ["refused services.web.volumes"]);
+    // The long forms of `d:/data` and `d:/data:ro`.
+    for mount in [
+        json!({"type": "volume", "target": "d:/data"}),
+        json!({"type": "bind", "source": "d:/data", "target": "ro"}),
+    ] {
+        assert_eq!(verdicts(json!({"volumes": [mount]})), ["refused services.web.volumes.source"]);
+    }
 }
 
 #[test]
