@@ -119,7 +119,7 @@ pub fn failovers(view: &ClusterView<'_>, wall: WallSeconds) -> Vec<(String, Stri
         }
         let loss = match outcomes.describe(all.clone().map(|(_, it)| lost(it)).max()?) {
             Some(losses) => format!(": {losses}"),
-            None => format!(", losing the last {}", format_age(lost(takeover))),
+            None => format!(", losing the last {} at most", format_age(lost(takeover))),
         };
         let (mut from, mut to, mut old) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (volume, takeover) in all {

@@ -171,7 +171,7 @@ async fn check_data_disks(cluster: &Cluster) -> Vec<Finding> {
                 "data",
                 format!("the disk `{disk}` is not mounted, and has data of app `{app}`"),
                 format!(
-                    "mount it before you start the app, or give up its data with `muster down -v -p {app}`"
+                    "mount it before you start the app; if you no longer need the app, run `muster down -v -p {app}`"
                 ),
             ));
         }
@@ -229,7 +229,7 @@ fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
 
 fn unprotected(overdue: &Overdue) -> Finding {
     let remedy = match overdue.hosts.first() {
-        Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
+        Some(host) => format!("check the disks and the agent's log on `{host}`, and on the host with the original"),
         None => "run `muster volume protect --dry-run` to see why, or add a host that can run its services".to_owned(),
     };
     Finding::problem("standby", describe(overdue), remedy)

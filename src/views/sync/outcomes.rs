@@ -104,7 +104,7 @@ impl Outcomes {
             _ if self.is_recovered => " with its original data".to_owned(),
             (Some(None), _) => " with every commit".to_owned(),
             (_, Some(missing)) => format!(", and may have lost data of any age: {missing}"),
-            (None, None) => format!(", losing the last {age}"),
+            (None, None) => format!(", losing the last {age} at most"),
             (Some(Some(reason)), None) => format!(", and may have lost the last {age}: {reason}"),
         }
     }

@@ -329,7 +329,7 @@ fn failover_of_a_copy_that_was_behind_says_why() {
     take_over(&mut cluster, &[]);
     assert_eq!(losses(&cluster, 131), None, "the new host has not completed it");
     complete(&mut cluster);
-    assert_eq!(losses(&cluster, 131).as_deref(), Some(", losing the last 30 s"));
+    assert_eq!(losses(&cluster, 131).as_deref(), Some(", losing the last 30 s at most"));
     replay(&mut cluster, 1, None);
     let unsure = "its log was replayed, but the last commits may not have waited for it";
     assert_eq!(losses(&cluster, 131), may_have_lost(unsure));
@@ -375,7 +375,7 @@ fn outcomes_for_an_app_omit_the_databases_of_others() {
     let outcomes = cluster.look(|view| Outcomes::of(view, &app(), [(&volume, &takeover)]));
     assert!(outcomes.describe(30).unwrap().contains("shops/db"));
     assert_eq!(outcomes.describe_one(DB, 30), " with every commit");
-    assert_eq!(outcomes.describe_one("shop/web", 30), ", losing the last 30 s");
+    assert_eq!(outcomes.describe_one("shop/web", 30), ", losing the last 30 s at most");
     assert!(!outcomes.only(&app()).describe(30).unwrap().contains("shops/db"));
 }
 
