@@ -136,10 +136,10 @@ fn has_drive_letter(path: &str) -> bool {
     matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic())
 }
 
-/// Compose also reads `d:/data` as a path on a Windows drive if there is a volume `d`.
+/// Refuses a Windows path. Compose parses `d:/data` as one, even if the file defines a volume named `d`.
 fn refuse_windows_path(scope: &mut Scope<'_>, path: &str) {
     let reason = format!("no host has the Windows path `{path}`");
-    let remedy = "use a path of the hosts, or a volume whose name has at least two letters";
+    let remedy = "use a path on the hosts, or a volume name with at least two characters";
     scope.refused("volumes.source", reason, remedy);
 }
 

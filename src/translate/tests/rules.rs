@@ -844,7 +844,7 @@ fn unknown_bind_options_are_refused() {
 
 #[test]
 fn volume_name_that_compose_reads_as_a_drive_letter_is_refused() {
-    // The long forms of `d:/data` and `d:/data:ro`.
+    // How Compose parses `d:/data` and `d:/data:ro`.
     for mount in [
         json!({"type": "volume", "target": "d:/data"}),
         json!({"type": "bind", "source": "d:/data", "target": "ro"}),
