@@ -46,6 +46,8 @@ pub(crate) struct Agent {
     pub(super) started: f64,
     /// The agent's cluster, even after the host was removed from it.
     pub(super) cluster: watch::Sender<Option<Arc<Cluster>>>,
+    /// Set while this host has no cluster only because its state is missing.
+    pub(super) missing_state: watch::Sender<Option<ApiError>>,
     /// Set when the agent has to restart, with the reason.
     pub(super) exit: watch::Sender<Option<ExitReason>>,
     /// Panics of the core since the process started.
@@ -79,6 +81,7 @@ impl Agent {
             git: Arc::new(PollerState::new("/proc/self/exe".into())),
             started: wall_millis() as f64 / 1000.0,
             cluster: watch::channel(None).0,
+            missing_state: watch::channel(None).0,
             exit: watch::channel(None).0,
             panics: Panics::default(),
             is_standalone: false,
@@ -98,6 +101,9 @@ impl Agent {
     }
 
     pub(super) fn cluster(&self) -> Result<Arc<Cluster>, ApiError> {
+        if let Some(error) = self.missing_state.borrow().clone() {
+            return Err(error);
+        }
         let cluster = self.cluster.borrow().clone().ok_or_else(|| ApiError {
             kind: ErrorKind::NotInCluster,
             message: "this host does not belong to a cluster".to_owned(),

@@ -7,6 +7,7 @@ pub(crate) mod boot;
 pub(crate) mod ca_rotation;
 pub(crate) mod lifecycle;
 pub(crate) mod location;
+mod missing_state;
 pub(crate) mod provider;
 pub(crate) mod reboot;
 pub(crate) mod removal;

@@ -161,7 +161,7 @@ async fn run_until_signal(config: AgentConfig, is_standalone: bool) -> Result<()
         .await?;
         match end {
             ExitReason::Requested => return Ok(()),
-            ExitReason::SubnetChanged => {}
+            ExitReason::SubnetChanged | ExitReason::StateFound => {}
             ExitReason::Panicked(quarantine) => {
                 let pause = panics.record(Instant::now(), quarantine);
                 tracing::error!(?pause, "restarting the agent after a panic");

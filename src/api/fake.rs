@@ -126,6 +126,7 @@ impl FakeBackend {
             engine_version: "20.10.24".to_owned(),
             hosts_alive: if in_cluster { HOSTS.len() as u32 } else { 0 },
             removed_from: None,
+            missing_state: None,
         }
     }
 }

@@ -111,3 +111,20 @@ impl PausedContainers {
             .for_each(|container| container.state = ContainerState::Running);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn list_of_a_released_version_is_read_until_it_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let load = || PausedContainers::load(&folder.path().join("muster.sock"), folder.path());
+        std::fs::write(folder.path().join("paused.json"), r#"["shop-db-1"]"#).unwrap();
+        let paused = load();
+        assert_eq!(paused.all(), ["shop-db-1".to_owned()].into());
+
+        paused.set(["wiki-db-1".to_owned()].into()).await.unwrap();
+        assert_eq!(load().all(), ["wiki-db-1".to_owned()].into());
+    }
+}

@@ -26,6 +26,7 @@ impl Agent {
                 engine_version,
                 hosts_alive: 0,
                 removed_from: was,
+                missing_state: self.missing_state.borrow().clone(),
             });
         };
         let query =
@@ -44,6 +45,7 @@ impl Agent {
             engine_version,
             hosts_alive,
             removed_from: None,
+            missing_state: None,
         })
     }
 }

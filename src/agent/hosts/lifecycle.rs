@@ -23,9 +23,11 @@ impl Agent {
     pub(crate) async fn resume(&self) -> Result<(), ApiError> {
         let encryption = setup::encryption(self).await?;
         self.encryption.set(encryption).expect("the agent resumes only once");
-        if let Some(cluster) = setup::resume(self).await? {
-            self.cluster.send_replace(Some(cluster));
-        }
+        let Some(cluster) = setup::resume(self).await? else {
+            return self.watch_missing_state().await;
+        };
+        self.mark_member(cluster.identity.cluster()).await;
+        self.cluster.send_replace(Some(cluster));
         Ok(())
     }
 
@@ -85,6 +87,7 @@ impl Agent {
         let result = make.await;
         self.audit_membership(action, &result).await;
         let cluster = result?;
+        self.mark_member(cluster.identity.cluster()).await;
         // An `up` may follow immediately and needs this host's inventory.
         cluster.observer.refresh().await;
         // After "joined", users expect to see the other hosts.

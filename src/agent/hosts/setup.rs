@@ -184,6 +184,7 @@ pub(crate) async fn leave(agent: &Agent, cluster: &Cluster) -> Result<(), ApiErr
         return Err(ApiError::user(message)
             .hint("wait until `docker ps` no longer shows them, then try again"));
     }
+    agent.unmark_member().await?;
     cluster.supervisor.stop().await;
     ingress::stop(&agent.config.data_dir).await;
     let directory = agent.config.data_dir.clone();
@@ -315,7 +316,7 @@ fn write_error(error: &dyn std::error::Error) -> ApiError {
         .hint("check that the data directory is writable, or choose another one with `--data-dir`")
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     body: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(body).await;

@@ -123,6 +123,9 @@ async fn check(
         Some(subject) => muster_doctor::examine(subject).await,
         _ => Vec::new(),
     };
+    if let Some(error) = agent.and_then(|status| status.missing_state.clone()) {
+        own.push(Finding::problem("membership", error.message, error.hint.unwrap_or_default()));
+    }
     let Some(Status { name, .. }) = agent.filter(|status| status.cluster.is_some()) else {
         let agents = Vec::from_iter(agent.map(Status::build));
         own.push(muster_doctor::check_client(&Version::own(), &agents));

@@ -127,7 +127,7 @@ pub(super) struct CommonArgs {
     /// Number of replicas of a service, instead of that in the file
     #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::parse_target)]
     scale: Vec<(String, u32)>,
-    /// Do not ask before switching a folder such as `./data` to different data
+    /// Do not ask before a change that gives a service different data, or endangers a database
     #[arg(short = 'y', long)]
     yes: bool,
 }

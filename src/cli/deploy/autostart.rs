@@ -44,6 +44,9 @@ pub(crate) async fn ensure_agent(context: &Context, client: &Client) -> Result<(
                 "join again with `muster cluster join TOKEN`, or create a new cluster with `muster cluster init`",
             ));
     }
+    if let Some(error) = status.missing_state {
+        return Err(error.into());
+    }
     let created = status.cluster.is_none();
     let status = if created { client.init(&default_init()).await? } else { status };
     let outcome = if created { "created a cluster with this host" } else { "resumed its cluster" };

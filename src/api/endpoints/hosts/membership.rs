@@ -78,6 +78,9 @@ pub struct Status {
     /// The cluster from which this host was removed, unless it has joined another cluster.
     #[serde(default)]
     pub removed_from: Option<String>,
+    /// Set if the host belongs to a cluster, but the agent cannot find its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_state: Option<crate::ApiError>,
 }
 
 impl Status {

@@ -39,7 +39,7 @@ if [ -e /usr/lib/systemd/system/muster.service ]; then systemctl disable --now -
 
 /// Deletes the state, the kernel settings of `doctor --fix`, and `$program` with the copies that upgrades leave.
 const DELETE_FILES_SCRIPT: &str = r#"
-rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf || exit
+rm -rf /var/lib/muster/* /etc/muster/state.key /etc/muster/cluster.json /etc/sysctl.d/90-muster.conf || exit
 rm -f "$program" "$program.previous" "$program.new" || exit
 # They may be mount points, or contain the user's files.
 rmdir /var/lib/muster /etc/muster 2>/dev/null || true

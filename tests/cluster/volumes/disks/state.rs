@@ -71,3 +71,36 @@ fn copy_that_fell_behind_during_a_stall_does_not_take_over_by_itself() {
     state_disk(cluster, "resume");
     await_output(cluster, "h2", "MUSTER host whatif h1", "after 20 s");
 }
+
+#[test]
+fn host_without_its_state_disk_creates_no_cluster_and_resumes_once_it_is_mounted() {
+    let cluster = &with_state_disk(1);
+    let app = App::with_folder(cluster, "photos", "", "");
+    cluster.control(&["kill", "h1"]);
+    state_disk(cluster, "unplug");
+    cluster.control(&["boot", "h1"]);
+
+    // The first command starts an agent, and the second finds that one.
+    let missing = "its state is missing from `/var/lib/muster`";
+    for _ in 0..2 {
+        cluster.muster_in("h1", &cluster.folder("photos"), &["up"]).assert_exit(1, missing);
+    }
+    let findings = cluster.muster("h1", &["doctor", "--json"]);
+    assert!(findings.code != 0 && findings.stdout.contains(missing), "{findings:?}");
+
+    state_disk(cluster, "plug");
+    app.assert_runs("h1", "one");
+}
+
+#[test]
+fn host_that_has_lost_its_state_can_start_over() {
+    let cluster = &with_state_disk(1);
+    cluster.control(&["kill", "h1"]);
+    state_disk(cluster, "wipe");
+    cluster.boot("h1");
+    cluster.muster("h1", &["ls"]).assert_exit(1, "its state is missing");
+    sh(cluster, "h1", "MUSTER cluster init && MUSTER ls && MUSTER cluster leave --yes").success();
+
+    cluster.restart_agent("h1", "TERM");
+    cluster.muster("h1", &["ls"]).assert_exit(1, "does not belong to a cluster");
+}
