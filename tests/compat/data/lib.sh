@@ -44,7 +44,7 @@ start_hosts() {
 in_app() { # HOST APP COMMAND
   local container
   container=$(lab exec "$1" docker ps --quiet --filter "label=muster.app=$2")
-  [[ -n $container ]] && lab exec "$1" docker exec "$container" sh -c "$3"
+  [[ -n $container ]] && lab exec "$1" timeout 60 docker exec "$container" sh -c "$3"
 }
 
 # Retries, because standby copies and backups pause and restart containers.

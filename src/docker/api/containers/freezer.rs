@@ -13,6 +13,8 @@ use super::cgroup;
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long an attempt to freeze lasts before the processes are thawed for the next one.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The cgroup of a container, in the hierarchy with the freezer.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,26 +41,24 @@ impl Freezer {
 
     /// Lets all processes continue.
     pub(in crate::api) fn thaw(&self) -> io::Result<()> {
-        match self {
-            Self::V1(group) => fs::write(group.join("freezer.state"), "THAWED"),
-            Self::V2(group) => fs::write(group.join("cgroup.freeze"), "0"),
-        }
+        self.request(false)
     }
 
-    /// Stops all processes, and waits until they have stopped. Does nothing if they are frozen already.
+    /// Stops all processes, and waits until they have stopped. Does nothing if they are frozen already. After a timeout,
+    /// they are running.
     pub(in crate::api) async fn freeze(&self) -> io::Result<()> {
-        let deadline = Instant::now() + FREEZE_TIMEOUT;
-        while !self.is_frozen()? {
-            if Instant::now() >= deadline {
-                return Err(io::ErrorKind::TimedOut.into());
+        freeze_with_retries(|frozen| self.request(frozen), || self.is_frozen()).await
+    }
+
+    fn request(&self, frozen: bool) -> io::Result<()> {
+        match self {
+            Self::V1(group) => {
+                fs::write(group.join("freezer.state"), if frozen { "FROZEN" } else { "THAWED" })
             }
-            match self {
-                Self::V1(group) => fs::write(group.join("freezer.state"), "FROZEN")?,
-                Self::V2(group) => fs::write(group.join("cgroup.freeze"), "1")?,
+            Self::V2(group) => {
+                fs::write(group.join("cgroup.freeze"), if frozen { "1" } else { "0" })
             }
-            sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     fn is_frozen(&self) -> io::Result<bool> {
@@ -70,9 +70,57 @@ impl Freezer {
     }
 }
 
+/// With cgroup v1, a process that waits for a frozen one never freezes, as when it calls `execve` with several threads.
+/// Only a thaw lets it finish.
+async fn freeze_with_retries(
+    request: impl Fn(bool) -> io::Result<()>,
+    is_frozen: impl Fn() -> io::Result<bool>,
+) -> io::Result<()> {
+    let deadline = Instant::now() + FREEZE_TIMEOUT;
+    let mut attempt = Instant::now();
+    while !is_frozen()? {
+        let is_stuck = attempt.elapsed() >= ATTEMPT_TIMEOUT;
+        request(!is_stuck)?;
+        if is_stuck {
+            attempt = Instant::now();
+            if attempt >= deadline {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+
     use super::*;
+
+    /// Freezes a group that stays stuck until it has been thawed this often. Returns the result and the last request.
+    async fn freeze_stuck_group(n_thaws: usize) -> (io::Result<()>, bool) {
+        let requests = RefCell::new(Vec::new());
+        let request = |frozen| {
+            requests.borrow_mut().push(frozen);
+            Ok(())
+        };
+        let last = || requests.borrow().last() == Some(&true);
+        let is_free = || requests.borrow().iter().filter(|frozen| !**frozen).count() >= n_thaws;
+        (freeze_with_retries(request, || Ok(last() && is_free())).await, last())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stuck_group_is_thawed_and_frozen_again() {
+        let (result, is_frozen) = freeze_stuck_group(2).await;
+        assert!(result.is_ok() && is_frozen, "{result:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn group_that_never_freezes_is_left_running() {
+        let (result, is_frozen) = freeze_stuck_group(usize::MAX).await;
+        assert_eq!((result.unwrap_err().kind(), is_frozen), (io::ErrorKind::TimedOut, false));
+    }
 
     #[test]
     fn freezer_is_found_in_cgroup_v1_and_v2() {
