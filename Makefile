@@ -35,9 +35,14 @@ nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --pro
 	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
 # `make test` runs every test that is in none of these groups, so a new test guards each landing by default.
-TEST_GROUPS = kubernetes behave browser load slow-links postgres debian upgrade
+TEST_GROUPS = workflows install kubernetes behave browser load slow-links postgres debian upgrade
+group-workflows = binary(cluster) & (test(/^(exec|images|monitoring::alerts|volumes::repositories)::/) \
+	| test(/^apps::(compose_commands|databases|develop|docker_api|first_day|git_deploys|git_servers|health)::/) \
+	| test(/^apps::(jobs|pods|project_files|reload|stacks|stored|web)::/) \
+	| test(/^network::(client_ip|datapath|floating|ipv6|lan|ports|subnets)::/))
+group-install = binary(cluster) & test(/^hosts::(machines|packages|systemd)::/)
 group-kubernetes = binary(kubernetes)
-group-behave = binary(behave) & test(services_behave)
+group-behave = binary(behave)
 group-browser = binary(cluster) & test(/^access::dashboard::/)
 group-load = binary(cluster) & test(/^(apps::(large|scaling)|hosts::provider|monitoring::(metrics|trends))::/)
 group-slow-links = binary(cluster) & test(/^network::(tunnels|wan)::/)
@@ -92,6 +97,8 @@ test: images ## Run the tests that guard each landing, with those on real Docker
 test-all: setup ## Run all tests, which takes hours. Run it again to resume: PARTS="test-browser site" selects some
 	@tests/all.sh $(PARTS)
 
+test-workflows: ## Test Compose commands, jobs, Git, `exec`, images, addresses and remote backups on real hosts
+test-install: ## Test `host add`, `host upgrade`, the packages and the systemd unit
 test-kubernetes: kubernetes-programs ## Run exports on a real Kubernetes
 test-behave: ## Compare the cases in tests/behave with Docker Compose
 test-browser: ## Test the dashboard in Chromium
