@@ -13,8 +13,8 @@ use super::cgroup;
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long an attempt to freeze lasts before the processes are thawed for the next one.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
+/// Duration of the first attempt to freeze. It doubles, because each thaw lets processes start new writes to a slow disk.
+const FIRST_ATTEMPT: Duration = Duration::from_millis(250);
 
 /// The cgroup of a container, in the hierarchy with the freezer.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,15 +77,17 @@ async fn freeze_with_retries(
     is_frozen: impl Fn() -> io::Result<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + FREEZE_TIMEOUT;
-    let mut attempt = Instant::now();
+    let mut attempt = FIRST_ATTEMPT;
+    let mut thaw_at = Instant::now() + attempt;
     while !is_frozen()? {
-        let is_stuck = attempt.elapsed() >= ATTEMPT_TIMEOUT;
-        request(!is_stuck)?;
-        if is_stuck {
-            attempt = Instant::now();
-            if attempt >= deadline {
-                return Err(io::ErrorKind::TimedOut.into());
-            }
+        let now = Instant::now();
+        request(now < thaw_at)?;
+        if now >= deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        if now >= thaw_at {
+            attempt *= 2;
+            thaw_at = deadline.min(now + attempt);
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -94,31 +96,34 @@ async fn freeze_with_retries(
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
+    use std::cell::Cell;
 
     use super::*;
 
-    /// Freezes a group that stays stuck until it has been thawed this often. Returns the result and the last request.
-    async fn freeze_stuck_group(n_thaws: usize) -> (io::Result<()>, bool) {
-        let requests = RefCell::new(Vec::new());
-        let request = |frozen| {
-            requests.borrow_mut().push(frozen);
+    /// Freezes a group that needs some thaws, and then this long without one. Returns the result and the last request.
+    async fn freeze_group(n_thaws: u32, duration: Duration) -> (io::Result<()>, bool) {
+        let (thaws_left, since) = (Cell::new(n_thaws), Cell::new(None::<Instant>));
+        let request = |frozen: bool| {
+            thaws_left.update(|n| n.saturating_sub(u32::from(!frozen)));
+            since.update(|since| frozen.then(|| since.unwrap_or_else(Instant::now)));
             Ok(())
         };
-        let last = || requests.borrow().last() == Some(&true);
-        let is_free = || requests.borrow().iter().filter(|frozen| !**frozen).count() >= n_thaws;
-        (freeze_with_retries(request, || Ok(last() && is_free())).await, last())
+        let is_frozen =
+            || Ok(thaws_left.get() == 0 && since.get().is_some_and(|at| at.elapsed() >= duration));
+        (freeze_with_retries(request, is_frozen).await, since.get().is_some())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stuck_group_is_thawed_and_frozen_again() {
-        let (result, is_frozen) = freeze_stuck_group(2).await;
-        assert!(result.is_ok() && is_frozen, "{result:?}");
+    async fn stuck_and_slow_groups_are_frozen() {
+        for (n_thaws, duration) in [(2, Duration::ZERO), (0, Duration::from_secs(3))] {
+            let (result, is_frozen) = freeze_group(n_thaws, duration).await;
+            assert!(result.is_ok() && is_frozen, "{n_thaws} thaws, {duration:?}: {result:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn group_that_never_freezes_is_left_running() {
-        let (result, is_frozen) = freeze_stuck_group(usize::MAX).await;
+        let (result, is_frozen) = freeze_group(u32::MAX, Duration::ZERO).await;
         assert_eq!((result.unwrap_err().kind(), is_frozen), (io::ErrorKind::TimedOut, false));
     }
 
