@@ -40,7 +40,7 @@ group-workflows = binary(cluster) & (test(/^(exec|images|monitoring::alerts|volu
 	| test(/^apps::(compose_commands|databases|develop|docker_api|first_day|git_deploys|git_servers|health)::/) \
 	| test(/^apps::(jobs|pods|project_files|reload|stacks|stored|web)::/) \
 	| test(/^network::(client_ip|datapath|floating|ipv6|lan|ports|subnets)::/))
-group-install = binary(cluster) & test(/^hosts::(machines|packages|systemd)::/)
+group-install = binary(cluster) & test(/^hosts::(machines|packages|systemd)::/) - $(group-upgrade)
 group-kubernetes = binary(kubernetes)
 group-behave = binary(behave)
 group-browser = binary(cluster) & test(/^access::dashboard::/)
