@@ -46,7 +46,7 @@ pub(crate) struct Agent {
     pub(super) started: f64,
     /// The agent's cluster, even after the host was removed from it.
     pub(super) cluster: watch::Sender<Option<Arc<Cluster>>>,
-    /// Set while this host has no cluster only because its state is missing.
+    /// The error to report while this host belongs to a cluster but its state is missing.
     pub(super) missing_state: watch::Sender<Option<ApiError>>,
     /// Set when the agent has to restart, with the reason.
     pub(super) exit: watch::Sender<Option<ExitReason>>,

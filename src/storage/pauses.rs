@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn list_of_a_released_version_is_read_until_it_is_replaced() {
+    async fn legacy_file_is_read_until_the_list_is_rewritten() {
         let folder = tempfile::tempdir().unwrap();
         let load = || PausedContainers::load(&folder.path().join("muster.sock"), folder.path());
         std::fs::write(folder.path().join("paused.json"), r#"["shop-db-1"]"#).unwrap();

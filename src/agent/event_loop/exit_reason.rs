@@ -13,7 +13,7 @@ pub(crate) enum ExitReason {
     Requested,
     /// It has to restart with another subnet.
     SubnetChanged,
-    /// Its state, which was missing, is back.
+    /// Its missing state has reappeared.
     StateFound,
     /// Its core or an essential task panicked. The next core has to ignore this data.
     Panicked(BTreeSet<Suspect>),

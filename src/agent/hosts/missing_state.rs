@@ -1,5 +1,5 @@
-//! Tells a host whose state is missing, as after a boot without its disk, from one that has never joined a cluster. A
-//! new cluster there would start apps on data that another host may have taken over.
+//! Distinguishes a host whose state is missing, for example after booting without its disk, from one that never joined
+//! a cluster. Creating a new cluster on such a host could start apps on stale data after a failover.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,11 @@ use muster_api::{ApiError, ErrorKind};
 use muster_runtime::config::{AgentConfig, DEFAULT_SOCKET};
 use muster_swarm::Identity;
 
-/// Outside the state folder, so that it does not go missing with it.
+/// Kept outside the state folder so that it survives the loss of the state disk.
 const MARKER_FILE: &str = "/etc/muster/cluster.json";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The cluster that this machine belongs to, and the folder with its state.
+/// Records which cluster this machine belongs to and where its state is stored.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Marker {
     cluster: String,
@@ -26,7 +26,7 @@ struct Marker {
 }
 
 impl Marker {
-    /// Returns the marker's path. Further agents on a machine have another socket, and no marker.
+    /// Returns the marker's path, or `None` for an agent on a custom socket, which may share its machine with others.
     fn path(config: &AgentConfig) -> Option<&'static Path> {
         (config.socket == Path::new(DEFAULT_SOCKET)).then(|| Path::new(MARKER_FILE))
     }
@@ -45,7 +45,7 @@ impl Marker {
         muster_os::write_private(&path.with_extension("new"), path, &serde_json::to_vec(self)?)
     }
 
-    /// Returns the error of an agent that finds no state in `data_dir`.
+    /// Builds the error to report when `data_dir` contains no state.
     fn error(&self, data_dir: &Path) -> ApiError {
         let (cluster, expected) = (&self.cluster, self.data_dir.display());
         let remedy = match self.data_dir == data_dir {
@@ -67,7 +67,7 @@ impl Marker {
 }
 
 impl Agent {
-    /// Records that this host belongs to a cluster. The agent works without the record, as it must if `/etc` is
+    /// Writes the marker and clears the missing-state error. A failed write is only logged, since `/etc` may be
     /// read-only.
     pub(super) async fn mark_member(&self, cluster: &str) {
         self.missing_state.send_replace(None);
@@ -78,7 +78,7 @@ impl Agent {
         }
     }
 
-    /// Deletes the record before this host leaves its cluster.
+    /// Deletes the marker before this host leaves its cluster.
     pub(super) async fn unmark_member(&self) -> Result<(), ApiError> {
         let Some(path) = Marker::path(&self.config) else { return Ok(()) };
         let remove = move || if path.exists() { std::fs::remove_file(path) } else { Ok(()) };
@@ -88,7 +88,7 @@ impl Agent {
         })
     }
 
-    /// If this host had state, reports it as missing, and restarts the agent once it is back.
+    /// If the marker exists, reports the state as missing and restarts the agent when the state reappears.
     pub(super) async fn watch_missing_state(&self) -> Result<(), ApiError> {
         let Some(path) = Marker::path(&self.config) else { return Ok(()) };
         let Some(marker) = blocking(move || Marker::read(path)).await? else { return Ok(()) };
@@ -100,7 +100,7 @@ impl Agent {
             while !agent.has_identity().await {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            // `init`, `join` and `restore` write an identity too, and clear the error before they release this lock.
+            // `init`, `join` and `restore` also write an identity, but they clear the error while holding this lock.
             let _permit = agent.setup_lock.acquire().await;
             if agent.missing_state.borrow().is_some() {
                 agent.exit.send_replace(Some(ExitReason::StateFound));
@@ -109,7 +109,7 @@ impl Agent {
         Ok(())
     }
 
-    /// An identity that cannot be read counts too: the restart then reports why.
+    /// Treats an unreadable identity as present, so that the restart reports the read error.
     async fn has_identity(&self) -> bool {
         let (folder, encryption) = (self.config.data_dir.clone(), self.encryption().clone());
         let is_present = move || !matches!(Identity::load(&folder, &encryption), Ok(None));
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hint_names_the_folder_if_the_agent_uses_another_one() {
+    fn hint_suggests_data_dir_if_the_configured_folder_differs() {
         let marker = Marker { cluster: "home".to_owned(), data_dir: "/mnt/ssd/muster".into() };
         let hint = |folder| marker.error(Path::new(folder)).hint.unwrap();
         assert!(hint("/mnt/ssd/muster/").starts_with("mount the disk"));

@@ -13,8 +13,8 @@ use super::cgroup;
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Duration of the first attempt to freeze. It doubles, because each thaw lets processes start new writes to a slow disk.
-const FIRST_ATTEMPT: Duration = Duration::from_millis(250);
+/// Timeout of the first freeze attempt. It doubles on each retry, because a thaw lets processes start new slow writes.
+const INITIAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The cgroup of a container, in the hierarchy with the freezer.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,8 +44,8 @@ impl Freezer {
         self.request(false)
     }
 
-    /// Stops all processes, and waits until they have stopped. Does nothing if they are frozen already. After a timeout,
-    /// they are running.
+    /// Freezes all processes and waits for them to stop. Does nothing if they are already frozen. On timeout, leaves
+    /// them thawed.
     pub(in crate::api) async fn freeze(&self) -> io::Result<()> {
         freeze_with_retries(|frozen| self.request(frozen), || self.is_frozen()).await
     }
@@ -70,14 +70,14 @@ impl Freezer {
     }
 }
 
-/// With cgroup v1, a process that waits for a frozen one never freezes, as when it calls `execve` with several threads.
-/// Only a thaw lets it finish.
+/// On cgroup v1, a task that is blocked on a frozen task never freezes, as in a multithreaded `execve`. Thawing the
+/// group unblocks it.
 async fn freeze_with_retries(
     request: impl Fn(bool) -> io::Result<()>,
     is_frozen: impl Fn() -> io::Result<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + FREEZE_TIMEOUT;
-    let mut attempt = FIRST_ATTEMPT;
+    let mut attempt = INITIAL_ATTEMPT_TIMEOUT;
     let mut thaw_at = Instant::now() + attempt;
     while !is_frozen()? {
         let now = Instant::now();
@@ -100,7 +100,8 @@ mod tests {
 
     use super::*;
 
-    /// Freezes a group that needs some thaws, and then this long without one. Returns the result and the last request.
+    /// Simulates a group that only freezes after `n_thaws` thaws and an uninterrupted attempt of `duration`. Returns the
+    /// result, and whether the last request was to freeze.
     async fn freeze_group(n_thaws: u32, duration: Duration) -> (io::Result<()>, bool) {
         let (thaws_left, since) = (Cell::new(n_thaws), Cell::new(None::<Instant>));
         let request = |frozen: bool| {

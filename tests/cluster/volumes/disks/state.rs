@@ -80,7 +80,7 @@ fn host_without_its_state_disk_creates_no_cluster_and_resumes_once_it_is_mounted
     state_disk(cluster, "unplug");
     cluster.control(&["boot", "h1"]);
 
-    // The first command starts an agent, and the second finds that one.
+    // The first `up` starts an agent, and the second finds it running.
     let missing = "its state is missing from `/var/lib/muster`";
     for _ in 0..2 {
         cluster.muster_in("h1", &cluster.folder("photos"), &["up"]).assert_exit(1, missing);
